@@ -1,7 +1,8 @@
-//! Users that are being made when something breaks off.
+//! Users that are being made, renewed or ended when something breaks off.
 
 use std::time::Duration;
 
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::*;
@@ -87,11 +88,8 @@ fn a_user_that_comes_too_late_never_comes() {
             let answer = asked.await.map_err(text)??;
             ensure(answer.status == 503, || format!("{answer:?}"))?;
             // The next active node ends what this one has begun.
-            let active = cluster.wait_active().await?;
-            cluster.node_mut(active)?.kill();
-            let next = cluster.wait_active_but(&[active]).await?;
+            let mut late = fail_over(&mut cluster).await?;
             database.signal(&pid, false)?;
-            let mut late = Http::to(&cluster, next, root.expose()).await?;
             no_lease_is_left(&mut late).await?;
             ensure(database.users()?.is_empty(), || "it came after all".into())?;
             // All goes on.
@@ -106,4 +104,155 @@ fn a_user_that_comes_too_late_never_comes() {
             Ok(())
         },
     );
+}
+
+/// Begins a call through a standby, and lets the test go on meanwhile.
+async fn begin(
+    cluster: &mut ServerCluster,
+    (verb, path): (&'static str, &'static str),
+    body: serde_json::Value,
+) -> Outcome<JoinHandle<Outcome<Answer>>> {
+    let standby = cluster.standby().await?;
+    let mut caller = Http::to(cluster, standby, cluster.root().expose()).await?;
+    let asked = async move { caller.ask(verb, path, &body.to_string()).await };
+    Ok(tokio::spawn(asked))
+}
+
+/// Fails if a call that was begun is answered with a success.
+async fn is_refused(asked: JoinHandle<Outcome<Answer>>) -> Outcome<()> {
+    let answer = asked.await.map_err(text)??;
+    ensure(answer.status >= 400, || format!("{answer:?}"))
+}
+
+#[test]
+fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
+    run(
+        "database::broken_off::a_request_that_is",
+        async |scenario| {
+            let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+            let root = cluster.root();
+            let headers = format!(
+                "x-vault-token: {}\r\nx-tenure-request-id: once\r\n",
+                root.expose()
+            );
+            let mut ask = async || http.send("GET", "/v1/db/creds/slow", &headers, "").await;
+            let (first, failover) = tokio::join!(ask(), async {
+                making(&database).await?;
+                fail_over(&mut cluster).await
+            });
+            failover?;
+            scenario.say(format!("the first try was answered with {}", first?.status));
+            let made = until("a repetition is answered", BOUND, async || {
+                ask().await?.must_be(200)
+            });
+            let user = User::of(&made.await?)?;
+            let again = User::of(&ask().await?.must_be(200)?)?;
+            ensure(again.lease == user.lease, || "it made another one".into())?;
+            // The database has finished the first one, whose password nobody knows.
+            until(
+                "only the user that was handed out is left",
+                BOUND,
+                async || {
+                    let users = database.users()?;
+                    ensure(users == [user.name.as_str()], || format!("{users:?}"))
+                },
+            )
+            .await?;
+            ensure(database.admits(&user.name, &user.password), || {
+                "it can't log in".into()
+            })
+        },
+    );
+}
+
+#[test]
+fn an_unmount_takes_the_user_that_is_being_made() {
+    run("database::broken_off::an_unmount_takes", async |scenario| {
+        let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+        let asked = begin(&mut cluster, ("GET", "db/creds/slow"), json!({})).await?;
+        making(&database).await?;
+        http.ask("DELETE", "sys/mounts/db", "")
+            .await?
+            .must_be(204)?;
+        is_refused(asked).await?;
+        ensure(database.users()?.is_empty(), || {
+            "the user has outlived its mount".into()
+        })
+    });
+}
+
+#[test]
+fn a_renewal_that_breaks_off_keeps_no_user() {
+    run("database::broken_off::a_renewal_that", async |scenario| {
+        let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+        let slow = json!({
+            "creation_statements": CREATION,
+            "renew_statements": "ALTER ROLE \"{{name}}\" LOGIN VALID UNTIL '{{expiration}}'; SELECT pg_sleep(2)",
+            "default_ttl": "10s",
+            "max_ttl": "2h",
+        });
+        role(&mut http, "renewed", slow).await?;
+        let renew = ("POST", "sys/leases/renew");
+        let hour = |user: &User| json!({"lease_id": user.lease, "increment": "1h"});
+
+        // The lease is revoked while the database renews its user.
+        let user = User::of(&http.ask("GET", "db/creds/renewed", "").await?)?;
+        let asked = begin(&mut cluster, renew, hour(&user)).await?;
+        making(&database).await?;
+        let path = format!("sys/leases/revoke/{}", user.lease);
+        http.ask("POST", &path, "").await?.must_be(204)?;
+        is_refused(asked).await?;
+        ensure(database.users()?.is_empty(), || {
+            "the renewal has kept the user".into()
+        })?;
+
+        // The database gives the user an hour after the node that asked for it has died: the lease's end counts.
+        let user = User::of(&http.ask("GET", "db/creds/renewed", "").await?)?;
+        let asked = begin(&mut cluster, renew, hour(&user)).await?;
+        let pid = making(&database).await?;
+        database.signal(&pid, true)?;
+        let next = fail_over(&mut cluster).await;
+        database.signal(&pid, false)?;
+        is_refused(asked).await?;
+        no_lease_is_left(&mut next?).await?;
+        ensure(database.users()?.is_empty(), || {
+            "the user has outlived its lease".into()
+        })
+    });
+}
+
+#[test]
+fn an_end_that_breaks_off_is_finished_by_the_next_node() {
+    run("database::broken_off::an_end_that", async |scenario| {
+        let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+        let slow = json!({
+            "creation_statements": CREATION,
+            "revocation_statements": "SELECT pg_sleep(2); DROP ROLE \"{{name}}\"",
+        });
+        role(&mut http, "ended", slow).await?;
+        let user = User::of(&http.ask("GET", "db/creds/ended", "").await?)?;
+        let lease = json!({"lease_id": user.lease});
+        let _asked = begin(&mut cluster, ("POST", "sys/leases/revoke"), lease.clone()).await?;
+        let pid = making(&database).await?;
+        database.signal(&pid, true)?;
+        let meanwhile = async {
+            let mut http = fail_over(&mut cluster).await?;
+            ensure(!database.admits(&user.name, &user.password), || {
+                "it can still log in".into()
+            })?;
+            let shown = http
+                .ask("POST", "sys/leases/lookup", &lease.to_string())
+                .await?;
+            shown.must_be(200)?;
+            // The database undoes what the dead node has begun.
+            database.sql(&format!("SELECT pg_terminate_backend({pid})"))?;
+            Ok::<_, String>(http)
+        };
+        let next = meanwhile.await;
+        database.signal(&pid, false)?;
+        no_lease_is_left(&mut next?).await?;
+        ensure(database.users()?.is_empty(), || {
+            "the user has outlived its lease".into()
+        })
+    });
 }

@@ -91,6 +91,22 @@ async fn connect(http: &mut Http, name: &str, database: &Postgres) -> Outcome<()
     written.must_be(204).map(drop)
 }
 
+/// Writes a role of the connection `pg`.
+async fn role(http: &mut Http, name: &str, mut statements: serde_json::Value) -> Outcome<()> {
+    statements["db_name"] = json!("pg");
+    let (path, statements) = (format!("db/roles/{name}"), statements.to_string());
+    let written = http.ask("POST", &path, &statements).await?;
+    written.must_be(204).map(drop)
+}
+
+/// Kills the active node, and connects as root to the one that takes its place.
+async fn fail_over(cluster: &mut ServerCluster) -> Outcome<Http> {
+    let active = cluster.wait_active().await?;
+    cluster.node_mut(active)?.kill();
+    let next = cluster.wait_active_but(&[active]).await?;
+    Http::to(cluster, next, cluster.root().expose()).await
+}
+
 /// Waits until the database has none of the users that were made.
 async fn no_user_is_left(database: &Postgres) -> Outcome<()> {
     until("all users are gone", BOUND, async || {

@@ -5,13 +5,6 @@ use crate::run;
 
 const PREFIX: &str = "sys/leases/revoke-prefix/db";
 
-async fn role(http: &mut Http, name: &str, mut statements: serde_json::Value) -> Outcome<()> {
-    statements["db_name"] = json!("pg");
-    let (path, statements) = (format!("db/roles/{name}"), statements.to_string());
-    let written = http.ask("POST", &path, &statements).await?;
-    written.must_be(204).map(drop)
-}
-
 #[test]
 fn who_can_not_be_ended_holds_up_nobody() {
     run(
