@@ -14,6 +14,7 @@ pub mod ha;
 pub mod instance;
 pub mod limits;
 pub mod operations;
+mod pace;
 pub mod periodic;
 pub mod pipeline;
 pub mod problems;

@@ -150,6 +150,9 @@ pub const DATABASE_RETRY_MS_MIN: u64 = 250;
 pub const DATABASE_RETRY_MS_MAX: u64 = 10_000;
 /// A connection that nobody used for so long is closed.
 pub const DATABASE_IDLE_MS_MAX: u64 = 60_000;
+/// A session that has ended so many users is closed. PostgreSQL 15 keeps an entry for each of them in a list that it
+/// searches from the front (`SearchCatCacheList`), so each further one would take longer.
+pub const DATABASE_SESSION_ENDED_USERS_MAX: usize = 512;
 /// The last action that makes a user of AWS isn't begun later than this after its lease: there are up to two dozen.
 pub const AWS_ISSUE_BEGIN_MS_MAX: u64 = 10_000;
 /// First wait before AWS is asked again that had no time; it is doubled each time.
@@ -162,6 +165,12 @@ pub const AWS_END_USER_MS_MAX: u64 = 20_000;
 pub const AWS_USERS_ENDED_AT_ONCE: usize = 8;
 /// Credentials of one connection that are ended at a time.
 pub const CREDENTIALS_ENDED_AT_ONCE: usize = 32;
+/// Where many credentials have expired, each step is followed by a rest that is so many times as long.
+pub const PACE_REST_FACTOR: u32 = 4;
+/// Longest rest: what somebody revokes meanwhile waits for it.
+pub const PACE_REST_MS_MAX: u64 = 100;
+/// What has waited for so long is worked off without rests.
+pub const PACE_LATE_MS_MAX: u64 = 45_000;
 /// First wait before users without a lease are looked for again after a restore; it is doubled each time.
 pub const ORPHANS_RETRY_MS_MIN: u64 = 2_000;
 /// Longest wait before that.

@@ -15,7 +15,7 @@ use tokio::time::{sleep, sleep_until};
 use super::{folder, milliseconds};
 use crate::{
     foreground::Foreground,
-    limits::{CALM, DATABASE_CLIENTS},
+    limits::DATABASE_CLIENTS,
     maker::{Made, Maker, fill, sample},
     memory,
     operation::Through,
@@ -54,6 +54,8 @@ pub struct Arguments {
 
 /// How often the database is asked who is left.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long lookups are measured before. What follows takes half a minute, so this is longer than in other runs.
+const CALM: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 /// What takes longer has failed.
 const BOUND: Duration = Duration::from_secs(3_600);
@@ -82,18 +84,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let folder = folder(dir)?;
     let mut database = Postgres::start_quiet(folder.path())?;
     database.sql(ADMIN_IS_MADE)?;
-    let options = ServerOptions {
-        clocks: true,
-        ..Tenure::options(arguments.nodes, false)?
-    };
-    let mut tenure = Tenure::start_with(&folder.path().join("tenure"), options).await?;
-    tenure.write_maker().await?;
-    let active = tenure.active().await?;
-    for mut client in tenure.clients(active, 1).await? {
-        let mount = r#"{"type":"database"}"#;
-        client.write("sys/mounts/db", mount).await?;
-    }
-    connect(&mut tenure, &database, "app").await?;
+    let options = Tenure::options(arguments.nodes, false)?;
+    let mut tenure = start(&folder.path().join("tenure"), options.clone(), &database).await?;
     if arguments.count > 0 {
         without_tenure(&tenure, &database, &arguments).await?;
         at_once(&mut tenure, &database, &arguments).await?;
@@ -101,10 +93,31 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     if arguments.revoked > 0 {
         revoked(&mut tenure, (&database, folder.path()), &arguments).await?;
     }
+    drop(tenure);
     if arguments.away > 0 {
+        // A clock that can be set costs a system call for each look, which would show in the lookups above.
+        let options = ServerOptions {
+            clocks: true,
+            ..options
+        };
+        let mut tenure = start(&folder.path().join("away"), options, &database).await?;
         away(&mut tenure, &mut database, &arguments).await?;
     }
     Ok(())
+}
+
+/// Starts a cluster that makes users of this database by the role `app`.
+async fn start(dir: &Path, options: ServerOptions, database: &Postgres) -> Outcome<Tenure> {
+    let mut tenure = Tenure::start_with(dir, options).await?;
+    tenure.write_maker().await?;
+    let active = tenure.active().await?;
+    for mut client in tenure.clients(active, 1).await? {
+        client
+            .write("sys/mounts/db", r#"{"type":"database"}"#)
+            .await?;
+    }
+    connect(&mut tenure, database, "app").await?;
+    Ok(tenure)
 }
 
 /// A connection of this name, and a role of the same one.
@@ -135,7 +148,7 @@ async fn connect(tenure: &mut Tenure, database: &Postgres, name: &str) -> Outcom
     Ok(())
 }
 
-/// Makes users whose leases all end with one batch token, and says when that is.
+/// Makes users whose leases all end with one batch token, and says when the first of them may.
 async fn make(
     tenure: &mut Tenure,
     (role, count): (&'static str, usize),
@@ -150,7 +163,8 @@ async fn make(
     let made = fill(makers, count, move || ttl).await?;
     let rate = count as f64 / began.elapsed().as_secs_f64();
     println!("made: {count} users, {rate:.0} a second");
-    Ok((owner.due_by, made, owner.thing))
+    // Lives are whole seconds, so a lease ends up to a second before its token.
+    Ok((owner.due_from - Duration::from_secs(1), made, owner.thing))
 }
 
 /// The same work for the database, without Tenure: what lookups take beside it is the machine's doing.
@@ -263,6 +277,7 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
     let before = memory_mib(tenure).await?;
     let shift = i64::try_from(DAY.as_millis()).unwrap_or(i64::MAX);
     tenure.cluster.sleep_until(shift).await?;
+    let restarted = memory_mib(tenure).await?;
     let (mut most, began) = (0, Instant::now());
     let wanted = i64::try_from(count).unwrap_or(i64::MAX);
     until("all leases have ended", BOUND, async || {
@@ -287,8 +302,8 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
     })
     .await?;
     println!(
-        "away for a day: {count} leases ended within {}; the active node took {before} MiB before, and {most} MiB at \
-         most; all users were gone {} after the database was back",
+        "away for a day: {count} leases ended within {}; the active node took {before} MiB while they lived, \
+         {restarted} MiB after its restart, and {most} MiB at most from then on; all users were gone {} after the database was back",
         milliseconds(ended),
         milliseconds(back.elapsed())
     );

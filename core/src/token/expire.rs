@@ -22,6 +22,8 @@ pub struct Expired {
     pub tokens: usize,
     /// Leases that ended.
     pub leases: usize,
+    /// Of these leases, those with a credential in another system.
+    pub credentials: usize,
     /// Answers to request ids that ended.
     pub dedupes: usize,
     /// Rows that a renewal or a revocation had left behind.
@@ -100,6 +102,7 @@ pub fn expire(
                     };
                     let ended = lease::Ended::new(kind, context.now);
                     lease::remove(context.view.barrier(), &mut txn, &row, ended);
+                    expired.credentials += usize::from(row.value.credential.is_some());
                     &mut expired.leases
                 }
                 _ => &mut expired.stale,

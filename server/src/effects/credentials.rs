@@ -1,52 +1,43 @@
-//! Ends credentials in other systems, on the active node. What waits for its end is on disk, in order, so that a system
-//! that is away costs no memory, and the next active node goes on where this one was. Each connection has a task of its
-//! own while there is something to end: none holds up another one.
+//! Credentials in other systems: which system makes and ends one, and what is known of those that are away. `queue` works
+//! off what is to be ended.
+
+mod queue;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use tenure_backends::{
-    EndedCredential, end_of, follow_up::Making, note::Note, postgres::PostgresAnswer,
-    question::Answer,
+    EndedCredential, follow_up::Making, note::Note, postgres::PostgresAnswer, question::Answer,
 };
 use tenure_core::{
     barrier::NameChain,
-    lease::credential::{self, EndResult, Made},
-    mount, quota,
+    lease::credential::Made,
+    quota,
     random::Random,
-    state::{ConnectionKey, Credentials as Records, QueuedCredential, Txn, View},
+    state::{ConnectionKey, Txn},
     token::Context,
-    types::UnixMillis,
 };
 use tokio::{
     sync::{Notify, watch},
-    task::JoinSet,
-    time::{Instant, sleep},
+    time::Instant,
 };
-use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
+pub use self::queue::start;
 use super::{
     aws::Aws,
     postgres::{ClusterId, Databases},
 };
 use crate::{
     error::Error,
-    limits::{
-        CREDENTIAL_CONNECTIONS_MAX, CREDENTIALS_ENDED_AT_ONCE, DATABASE_RETRY_MS_MAX,
-        DATABASE_RETRY_MS_MIN,
-    },
+    limits::{DATABASE_RETRY_MS_MAX, DATABASE_RETRY_MS_MIN},
     random::SystemRandom,
     state::State,
 };
 
-/// The longest sleep: cluster time may be corrected forwards meanwhile.
-const SLEEP_MAX: Duration = Duration::from_secs(1);
-/// After how long it looks again for what it was told of.
-const LOOKS_AGAIN: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(50)];
 /// How often it looks for what nobody uses any more.
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
 /// How long one commit is tried.
@@ -192,274 +183,6 @@ impl Credentials {
     }
 }
 
-/// Ends credentials for one activation; it ends with `end`.
-pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
-    tokio::spawn(async move {
-        let mut ender = Ender {
-            on: On {
-                state,
-                credentials: Arc::clone(&credentials),
-            },
-            tasks: JoinSet::new(),
-            busy: Vec::new(),
-        };
-        end.run_until_cancelled(ender.run()).await;
-        drop(ender);
-        credentials.away().clear();
-        credentials.databases.close();
-    });
-}
-
-#[derive(Clone)]
-struct On {
-    state: State,
-    credentials: Arc<Credentials>,
-}
-
-struct Ender {
-    on: On,
-    /// Each gives back its connection. They end with this.
-    tasks: JoinSet<ConnectionKey>,
-    busy: Vec<ConnectionKey>,
-}
-
-impl Ender {
-    async fn run(&mut self) {
-        // What apply tells of can be read a moment later.
-        let mut soon: [Option<Duration>; 2] = [None; 2];
-        let mut swept = Instant::now();
-        loop {
-            if swept.elapsed() >= SWEEP_EVERY {
-                swept = Instant::now();
-                self.on.credentials.sweep();
-            }
-            let next = match self.start_due().await {
-                Ok(next) => next,
-                Err(error) => {
-                    tracing::debug!(reason = error.reason, "credentials are looked for again");
-                    Some(Duration::from_millis(DATABASE_RETRY_MS_MIN))
-                }
-            };
-            let again = soon.iter_mut().find_map(Option::take);
-            let wait = next.map_or(SLEEP_MAX, |next| next.min(SLEEP_MAX));
-            let wait = again.map_or(wait, |again| again.min(wait));
-            tokio::select! {
-                () = self.on.credentials.wake.notified() => soon = LOOKS_AGAIN.map(Some),
-                Some(ended) = self.tasks.join_next() => {
-                    match ended {
-                        Ok(connection) => self.busy.retain(|busy| *busy != connection),
-                        // Nobody knows whose it was.
-                        Err(_) => self.stop_all().await,
-                    }
-                }
-                () = sleep(wait) => {}
-            }
-        }
-    }
-
-    async fn stop_all(&mut self) {
-        self.tasks.shutdown().await;
-        self.busy.clear();
-    }
-
-    /// Starts a task for each connection with something to end, and says how long there is nothing more.
-    async fn start_due(&mut self) -> Result<Option<Duration>, Error> {
-        let (due, next, closing) = {
-            let on = &self.on;
-            let pinned = on.state.pin(false, Instant::now() + COMMIT_WAIT).await?;
-            let keys = on.state.keys.get().ok_or_else(Error::sealed)?;
-            let view = View::new(&pinned.state, &keys.barrier);
-            let closing = keys.cache.mounts.of(&view)?;
-            let mut closing = closing.iter().flat_map(|mounts| mounts.iter());
-            let closing = closing.any(|mount| mount.closing);
-            let (due, next) = due(&view, pinned.now, &self.busy, &on.credentials.away())?;
-            (due, next, closing)
-        };
-        for connection in due {
-            self.busy.push(connection);
-            self.tasks.spawn(self.on.clone().end_all(connection));
-        }
-        let finish: Rule<'_> = &|context, random| Ok(mount::finish(context, random)?);
-        if closing && commit(&self.on.state, finish).await? {
-            self.on.credentials.progress.send_replace(());
-        }
-        Ok(next)
-    }
-}
-
-/// The connections that aren't busy and have something to end now, as many as there are places; and how long there is
-/// nothing more, if that is known.
-fn due(
-    view: &View<'_>,
-    now: UnixMillis,
-    busy: &[ConnectionKey],
-    away: &Aways,
-) -> Result<(Vec<ConnectionKey>, Option<Duration>), Error> {
-    let (mut due, mut next, mut last) = (Vec::new(), None::<Duration>, None);
-    let mut again = Vec::new();
-    while busy.len() + due.len() < CREDENTIAL_CONNECTIONS_MAX {
-        let Some(connection) = credential::next_connection(view, last.as_ref())? else {
-            break;
-        };
-        last = Some(connection);
-        if busy.contains(&connection) {
-            continue;
-        }
-        let (rows, later) = credential::next_ended(view, &connection, now, (None, 1))?;
-        let wait = match (rows.is_empty(), away.get(&connection)) {
-            (false, None) => {
-                due.push(connection);
-                continue;
-            }
-            (false, Some(away)) => {
-                let wait = away.until.saturating_duration_since(Instant::now());
-                if wait.is_zero() {
-                    again.push((away.until, connection));
-                    continue;
-                }
-                Some(wait)
-            }
-            (true, _) => {
-                later.map(|later| Duration::from_millis(later.get().saturating_sub(now.get())))
-            }
-        };
-        next = [next, wait].into_iter().flatten().min();
-    }
-    let busy_again = busy.iter().filter(|busy| away.contains_key(busy)).count();
-    place_again(&mut due, again, (busy.len(), busy_again));
-    Ok((due, next))
-}
-
-/// Gives places to systems that weren't reached the last time, who waits longest first. They take half of the places at
-/// most, each for as long as it takes to see that a system is still away: so the others find one.
-fn place_again(
-    due: &mut Vec<ConnectionKey>,
-    mut again: Vec<(Instant, ConnectionKey)>,
-    (busy, busy_again): (usize, usize),
-) {
-    let free = CREDENTIAL_CONNECTIONS_MAX.saturating_sub(busy + due.len());
-    let room = (CREDENTIAL_CONNECTIONS_MAX / 2).saturating_sub(busy_again);
-    again.sort_unstable();
-    due.extend(again.into_iter().map(|(_, one)| one).take(free.min(room)));
-}
-
-/// What is to be done about some credentials of one connection.
-#[derive(Default)]
-struct Step {
-    /// Already known: they are gone, or nobody can end them.
-    results: Vec<(QueuedCredential, EndResult)>,
-    ended: Vec<EndedCredential>,
-    queued: Vec<QueuedCredential>,
-}
-
-impl Step {
-    /// Takes in what a system says of the first credentials that it was to end. The first one that it had no time
-    /// for is returned: the next step begins there, or it would wait until all behind it are gone.
-    fn answered(
-        &mut self,
-        ended: Vec<Option<String>>,
-        began: UnixMillis,
-    ) -> Option<QueuedCredential> {
-        let left_out = self.queued.get(ended.len()).cloned();
-        let ended = ended.into_iter().map(|problem| match problem {
-            None => EndResult::Gone(began),
-            Some(problem) => EndResult::Refused(problem),
-        });
-        self.results.extend(self.queued.drain(..).zip(ended));
-        left_out
-    }
-}
-
-impl On {
-    /// Ends what there is to end of a connection, until nothing is left for now, or its system isn't reached.
-    async fn end_all(self, connection: ConnectionKey) -> ConnectionKey {
-        let mut last = None;
-        loop {
-            match self.end_some(&connection, &mut last).await {
-                Ok(true) => {}
-                Ok(false) => return connection,
-                Err(problem) => {
-                    self.credentials.not_reached(connection, problem);
-                    self.credentials.progress.send_replace(());
-                    return connection;
-                }
-            }
-        }
-    }
-
-    /// Ends some, those first that somebody has revoked. `last` is where the search begins. `false`: there was nothing to do.
-    async fn end_some(
-        &self,
-        connection: &ConnectionKey,
-        last: &mut Option<QueuedCredential>,
-    ) -> Result<bool, String> {
-        let step = self.plan(connection, last).await;
-        let step = step.map_err(|error| error.message)?;
-        let Some(mut step) = step else {
-            return Ok(false);
-        };
-        if !step.ended.is_empty() {
-            let began = UnixMillis::new(self.state.node.cluster_time_ms());
-            let ended = self.credentials.end(&step.ended).await?;
-            if let Some(left_out) = step.answered(ended, began) {
-                *last = Some(left_out);
-            }
-        }
-        for (_, result) in &step.results {
-            if let EndResult::Refused(problem) = result {
-                tracing::warn!(
-                    problem,
-                    "another system refuses to end a credential: it is asked again"
-                );
-            }
-        }
-        let results = step.results;
-        let settle: Rule<'_> =
-            &|context, random| Ok(credential::settle(context, &results, random)?);
-        let settled = commit(&self.state, settle);
-        settled.await.map_err(|error| error.message)?;
-        self.credentials.away().remove(connection);
-        self.credentials.progress.send_replace(());
-        Ok(true)
-    }
-
-    async fn plan(
-        &self,
-        connection: &ConnectionKey,
-        last: &mut Option<QueuedCredential>,
-    ) -> Result<Option<Step>, Error> {
-        let pinned = self.state.pin(false, Instant::now() + COMMIT_WAIT).await?;
-        let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-        let view = View::new(&pinned.state, &keys.barrier);
-        let bounds = self.state.ttl.load_full();
-        let context = pinned.context(&view, &keys, &bounds, &(), None);
-        let wanted = (last.as_ref(), CREDENTIALS_ENDED_AT_ONCE);
-        let (rows, _) = credential::next_ended(&view, connection, pinned.now, wanted)?;
-        *last = rows.last().cloned();
-        if rows.is_empty() {
-            return Ok(None);
-        }
-        let mut step = Step::default();
-        for queued in rows {
-            let Some(row) = view.glance::<Records>(&queued.lease)? else {
-                step.results.push((queued, EndResult::Gone(pinned.now)));
-                continue;
-            };
-            match end_of(context, &row.value) {
-                Ok(ended) => {
-                    step.ended.push(ended);
-                    step.queued.push(queued);
-                }
-                Err(refusal) => {
-                    let problem = EndResult::Refused(refusal.to_string());
-                    step.results.push((queued, problem));
-                }
-            }
-        }
-        Ok(Some(step))
-    }
-}
-
 /// What a rule makes of the state.
 pub type Rule<'a> = &'a (dyn Fn(Context<'_>, &mut dyn Random) -> Result<Txn, Error> + Sync);
 
@@ -485,69 +208,4 @@ pub async fn commit(state: &State, rule: Rule<'_>) -> Result<bool, Error> {
 pub async fn write_note(state: &State, note: &Note) -> Result<Answer, Error> {
     commit(state, &|context, random| Ok(note.plan(context, random)?)).await?;
     Ok(note.written())
-}
-
-#[cfg(test)]
-mod tests {
-    use tenure_core::{
-        barrier::{NameChain, NameHash},
-        state::Stage,
-        types::MountId,
-    };
-
-    use super::*;
-
-    #[test]
-    fn what_a_system_had_no_time_for_is_next() {
-        let queued = |at| QueuedCredential {
-            connection: ConnectionKey {
-                mount: MountId::from_slice(&[1; 16]).unwrap(),
-                name: NameHash::ROOT,
-            },
-            stage: Stage::Revoked,
-            at: UnixMillis::new(at),
-            lease: NameChain::from_slice(&[]).unwrap(),
-        };
-        let began = UnixMillis::new(9);
-        for (ended, left_out) in [(1, Some(queued(2))), (2, Some(queued(3))), (3, None)] {
-            let mut step = Step {
-                queued: [1, 2, 3].map(queued).to_vec(),
-                ..Step::default()
-            };
-            assert_eq!(step.answered(vec![None; ended], began), left_out);
-            let results = [1, 2, 3].map(|at| (queued(at), EndResult::Gone(began)));
-            assert_eq!(step.results, results[..ended]);
-        }
-    }
-
-    #[test]
-    fn systems_that_are_away_leave_places_to_others() {
-        let connection = |number: u8| ConnectionKey {
-            mount: MountId::from_slice(&[number; 16]).unwrap(),
-            name: NameHash::ROOT,
-        };
-        let now = Instant::now();
-        let again: Vec<_> = (0..200)
-            .map(|number| {
-                (
-                    now + Duration::from_secs(200 - u64::from(number)),
-                    connection(number),
-                )
-            })
-            .collect();
-        let mut due = vec![connection(250)];
-        place_again(&mut due, again.clone(), (0, 0));
-        let half = CREDENTIAL_CONNECTIONS_MAX / 2;
-        // Who waits longest is next.
-        assert_eq!((due.len(), due[1]), (1 + half, connection(199)));
-        for (busy, places) in [
-            ((half, half), 0),
-            ((half, half - 1), 1),
-            ((2 * half - 1, 0), 1),
-        ] {
-            let mut due = Vec::new();
-            place_again(&mut due, again.clone(), busy);
-            assert_eq!(due.len(), places, "{busy:?}");
-        }
-    }
 }

@@ -30,6 +30,7 @@ use self::{
 use crate::{
     error::Error,
     limits::{CLEANUP_STEP_BYTES_MAX, CLEANUP_STUCK_MS},
+    pace,
     problems::Problems,
     state::{ExpirationWakeup, Pinned, State, StateView, Unsealed, transaction},
     telemetry::ExpirationMetrics,
@@ -73,8 +74,14 @@ pub fn start(on: Expiration, end: CancellationToken) {
             progress: Instant::now(),
         };
         loop {
+            let began = Instant::now();
             match manager.step().await {
-                Ok(Outcome::Progress) => manager.goes_on(),
+                Ok(Outcome::Progress(kind)) => {
+                    manager.goes_on();
+                    if manager.rounds.paces(kind) {
+                        pace::rest(began.elapsed()).await;
+                    }
+                }
                 Ok(Outcome::Refused(reason)) => manager.stands_still(reason),
                 Ok(Outcome::Idle(sleep)) => {
                     manager.goes_on();
@@ -115,7 +122,7 @@ struct Manager<'a> {
 /// What became of a step.
 enum Outcome {
     /// It was committed.
-    Progress,
+    Progress(Kind),
     /// It was refused for this reason: a smaller or another one comes next.
     Refused(&'static str),
     /// There was nothing to do.
@@ -206,7 +213,7 @@ impl Manager<'_> {
         }
         self.tell(&done);
         self.rounds.settle(done);
-        Ok(Outcome::Progress)
+        Ok(Outcome::Progress(kind))
     }
 
     /// A step can't be carried out: the next one of its kind is about half as many rows. If it was about

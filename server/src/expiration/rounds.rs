@@ -14,7 +14,7 @@ use tenure_core::{
 };
 
 use super::aside::Aside;
-use crate::limits::REVOKED_PATHS_LOOK_MS;
+use crate::limits::{CREDENTIALS_ENDED_AT_ONCE, REVOKED_PATHS_LOOK_MS};
 
 /// After so many rows that were deleted one by one, what they left is deleted as a range.
 pub(super) const TRIM_AFTER_ROWS: usize = 4_096;
@@ -130,6 +130,9 @@ pub(super) struct Rounds {
     pub(super) marker: Option<TokenHash>,
     /// The revision of the lease-count quotas at which none was counting.
     pub(super) counted: Option<u64>,
+    /// The head of the time index is full of credentials, which wait for another system anyway: expiry takes small
+    /// steps, and rests after each.
+    pub(super) is_paced: bool,
     /// Rows that a step of a kind may be about, where that is less than usual.
     rows_max: BTreeMap<Kind, usize>,
     /// What can't be worked off for now.
@@ -156,10 +159,18 @@ impl Rounds {
 
     /// Rows that the next step of a kind may be about.
     pub(super) fn rows_max(&self, kind: Kind) -> usize {
+        let most = match self.paces(kind) {
+            true => CREDENTIALS_ENDED_AT_ONCE,
+            false => CLEANUP_ROWS_MAX,
+        };
         self.rows_max
             .get(&kind)
-            .copied()
-            .unwrap_or(CLEANUP_ROWS_MAX)
+            .map_or(most, |rows| most.min(*rows))
+    }
+
+    /// Whether a rest follows each step of a kind for now.
+    pub(super) fn paces(&self, kind: Kind) -> bool {
+        self.is_paced && kind == Kind::Expiry
     }
 
     /// A step about `rows` was refused: the next one is about half of them. False if it was about one

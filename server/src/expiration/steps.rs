@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     error::Error,
+    pace,
     random::SystemRandom,
     state::{Pinned, Unsealed},
 };
@@ -148,7 +149,7 @@ impl Manager<'_> {
     }
 
     fn expire(
-        &self,
+        &mut self,
         context: token::Context<'_>,
         rows: usize,
     ) -> Result<Option<(Txn, Done)>, Error> {
@@ -157,6 +158,8 @@ impl Manager<'_> {
             return Ok(None);
         };
         let plan = token::expire(context, &rest, &mut SystemRandom)?;
+        self.rounds.is_paced =
+            plan.response.credentials > rows / 2 && pace::has_time(first, context.now);
         tracing::debug!(
             leases = plan.response.leases,
             tokens = plan.response.tokens,

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     effects::{http_client::trusting, https::authorities, orphans::Marked},
-    limits::{DATABASE_CONNECT_MS_MAX, DATABASE_IDLE_MS_MAX},
+    limits::{DATABASE_CONNECT_MS_MAX, DATABASE_IDLE_MS_MAX, DATABASE_SESSION_ENDED_USERS_MAX},
 };
 
 /// Why something wasn't done.
@@ -79,6 +79,8 @@ pub(super) struct Session {
     client: Client,
     task: JoinHandle<()>,
     is_busy: bool,
+    /// How many users it was to end.
+    ended: usize,
     pub since: Instant,
 }
 
@@ -117,7 +119,7 @@ impl Session {
 
     /// Whether it can still be used.
     pub fn is_open(&self) -> bool {
-        !self.is_busy && !self.client.is_closed()
+        !self.is_busy && !self.client.is_closed() && self.ended < DATABASE_SESSION_ENDED_USERS_MAX
     }
 
     /// Whether it may be used again: it is open, and somebody used it not long ago.
@@ -179,6 +181,7 @@ impl Session {
     ) -> Result<Option<String>, String> {
         let turn = self.run(statements::wait(), deadline).await;
         turn.map_err(Failed::into_problem)?;
+        self.ended += users.len();
         let Err(failed) = self.lock_out_and_end(users, deadline).await else {
             return Ok(None);
         };
@@ -287,6 +290,7 @@ async fn log_in(
         client,
         task,
         is_busy: false,
+        ended: 0,
         since: Instant::now(),
     })
 }
