@@ -14,6 +14,8 @@ pub(crate) const DOMAIN: &str = "tenure";
 pub(crate) const REQUEST_ID: &str = "x-request-id";
 /// The key of the error details that says whether the call was carried out.
 pub(crate) const APPLIED: &str = "applied";
+/// The [reason](Error::reason) with which a token is refused that is unknown, expired or revoked.
+pub const INVALID_TOKEN: &str = "INVALID_TOKEN";
 
 /// Where an error comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

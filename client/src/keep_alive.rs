@@ -21,6 +21,8 @@ use crate::{
 
 /// Why the server renewed a lease not, though it can be: the message was full.
 pub(crate) const NOT_TRIED: &str = "NOT_TRIED";
+/// The reason with which a node refuses a stream that it has no room for.
+pub(crate) const TOO_MANY_STREAMS: &str = "TOO_MANY_STREAMS";
 
 /// A keep-alive stream: see [`Client::keep_alive`].
 pub struct KeepAlive {
@@ -119,7 +121,10 @@ impl KeepAlive {
                     backoff(failures - 1)
                 };
             failures += 1;
-            if next >= last_start {
+            // Streams stay for long: where no node has room, waiting would only use up the lives of the leases.
+            let is_full = error.reason() == Some(TOO_MANY_STREAMS)
+                && failures as usize >= self.client.addresses().count();
+            if is_full || next >= last_start {
                 return Err(error);
             }
             sleep_until(next).await;

@@ -113,7 +113,7 @@ pub use backup::Snapshot;
 pub use builder::Builder;
 pub use call::Client;
 pub use cluster::{JoinToken, Peer};
-pub use error::{Applied, Error, ErrorKind};
+pub use error::{Applied, Error, ErrorKind, INVALID_TOKEN};
 pub use health::Health;
 pub use keep_alive::KeepAlive;
 pub use limits::{CONNECT_TIMEOUT_MS, DEADLINE_MS, READ_ATTEMPT_MS, RENEWER_LEASES_MAX};

@@ -5,9 +5,13 @@ use std::{future::Future, time::Duration};
 use tenure_proto::v1;
 use tokio::{sync::watch, time::Instant};
 
-use super::board::INVALID_TOKEN;
+use super::unary;
 use crate::{
-    call::Client, error::Error, keep_alive::KeepAlive, limits::DURATION_SECONDS_MAX, secret::Secret,
+    call::Client,
+    error::{Error, INVALID_TOKEN},
+    keep_alive::{KeepAlive, TOO_MANY_STREAMS},
+    limits::DURATION_SECONDS_MAX,
+    secret::Secret,
 };
 
 /// What came of renewing the token.
@@ -61,10 +65,8 @@ impl Cluster {
     fn client(&self) -> Client {
         self.clients.borrow().clone()
     }
-}
 
-impl RenewalApi for Cluster {
-    async fn exchange(
+    async fn over_stream(
         &mut self,
         message: &v1::KeepAliveRequest,
         limit: Duration,
@@ -94,15 +96,26 @@ impl RenewalApi for Cluster {
                 return answer;
             }
         }
-        let ended = |part: &v1::TokenRenewal| v1::TokenRenewed {
-            reason: INVALID_TOKEN.to_owned(),
-            results: vec![v1::LeaseRenewed::default(); part.renewals.len()],
-            ..v1::TokenRenewed::default()
-        };
         Ok(v1::KeepAliveResponse {
             results: Vec::new(),
-            tokens: message.tokens.iter().map(ended).collect(),
+            tokens: message.tokens.iter().map(unary::ended).collect(),
         })
+    }
+}
+
+impl RenewalApi for Cluster {
+    async fn exchange(
+        &mut self,
+        message: &v1::KeepAliveRequest,
+        limit: Duration,
+    ) -> Result<v1::KeepAliveResponse, Error> {
+        let end = Instant::now() + limit;
+        match self.over_stream(message, limit).await {
+            Err(error) if error.reason() == Some(TOO_MANY_STREAMS) => {
+                unary::exchange(&self.client(), message, end).await
+            }
+            answer => answer,
+        }
     }
 
     async fn token(

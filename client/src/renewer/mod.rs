@@ -7,6 +7,7 @@ mod plan;
 mod tasks;
 #[cfg(test)]
 mod tests;
+mod unary;
 
 use std::{
     fmt,
@@ -104,7 +105,7 @@ impl GivenLife {
             None => Plan::new(asked_at),
         };
         match first {
-            Some(at) => plan.renew_at(at.into()),
+            Some(at) => plan.renew_by(at.into()),
             None if self.renewable && self.life.is_some() => {}
             None => plan.over(plan.ends_at()),
         }
@@ -185,7 +186,7 @@ impl Renewer {
         (self.board).keep_token(name.into(), token, given.terms(None))
     }
 
-    /// Keeps a lease of a token that is kept by this name. It is renewed at `first`, whether it can be or not:
+    /// Keeps a lease of a token that is kept by this name. It is renewed by `first`, whether it can be or not:
     /// that tells whether it lives.
     ///
     /// # Errors

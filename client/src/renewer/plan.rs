@@ -76,8 +76,9 @@ impl Plan {
         plan
     }
 
-    /// It is renewed then, whenever that was to be: whether it still lives is to be found out.
-    pub(super) fn renew_at(&mut self, at: Instant) {
+    /// It is renewed then at the latest: whether it still lives is to be found out.
+    pub(super) fn renew_by(&mut self, at: Instant) {
+        let at = self.next.map_or(at, |next| next.at.min(at));
         self.next = Some(Slot { from: at, at });
     }
 

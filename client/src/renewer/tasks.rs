@@ -9,10 +9,13 @@ use tonic::Code;
 use super::{
     Renewable, RenewalEvent,
     api::{Granted, RenewalApi},
-    board::{EXPIRED, INVALID_TOKEN, RenewerState, Work, news, over},
+    board::{EXPIRED, RenewerState, Work, news, over},
     plan::{Due, Plan, try_limit},
 };
-use crate::{error::Error, retry::chance};
+use crate::{
+    error::{Error, INVALID_TOKEN},
+    retry::chance,
+};
 
 /// Renews leases, and tokens that were named, as long as it runs.
 pub(super) async fn leases<D: RenewalApi>(board: Arc<RenewerState>, mut api: D) {
