@@ -13,53 +13,12 @@ use std::time::{Duration, Instant};
 
 use tenure_client::Secret;
 use tenure_tests::server_cluster::{Keys, Outcome, SOON, ServerCluster, ServerOptions, until};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::stage::{Stage, hint, say};
 use crate::tokens::Tree;
 
-/// The whole demo must be over by then.
-const BOUND: Duration = Duration::from_secs(120);
-/// Ctrl-C.
-const INTERRUPTED: u8 = 130;
-
 fn main() -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build();
-    let runtime = match runtime {
-        Ok(runtime) => runtime,
-        Err(error) => return failed(&format!("no threads: {error}")),
-    };
-    // The folder and the processes end with what `show` holds, however it ends.
-    runtime.block_on(async {
-        let (mut interrupt, mut end) = match (
-            signal(SignalKind::interrupt()),
-            signal(SignalKind::terminate()),
-        ) {
-            (Ok(interrupt), Ok(end)) => (interrupt, end),
-            (Err(error), _) | (_, Err(error)) => return failed(&format!("signals: {error}")),
-        };
-        tokio::select! {
-            shown = tokio::time::timeout(BOUND, show()) => match shown {
-                Ok(Ok(())) => ExitCode::SUCCESS,
-                Ok(Err(reason)) => failed(&reason),
-                Err(_) => failed(&format!("it took longer than {} s", BOUND.as_secs())),
-            },
-            _ = interrupt.recv() => interrupted(),
-            _ = end.recv() => interrupted(),
-        }
-    })
-}
-
-fn failed(reason: &str) -> ExitCode {
-    eprintln!("\nThe demo failed: {reason}");
-    ExitCode::FAILURE
-}
-
-fn interrupted() -> ExitCode {
-    eprintln!("\nInterrupted: the servers are stopped and their data is deleted.");
-    ExitCode::from(INTERRUPTED)
+    stage::run(show())
 }
 
 async fn show() -> Outcome<()> {

@@ -8,7 +8,7 @@ mod setting;
 mod stage;
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tenure_tests::server_cluster::{Outcome, SOON, until};
 
@@ -16,37 +16,11 @@ use crate::http::Http;
 use crate::setting::Setting;
 use crate::stage::{Stage, hint, say};
 
-/// The whole demo must be over by then.
-const BOUND: Duration = Duration::from_secs(120);
-/// Ctrl-C.
-const INTERRUPTED: u8 = 130;
 /// What services ask for.
 const CREDENTIAL: &str = "/v1/database/creds/orders";
 
 fn main() -> ExitCode {
-    let runtime = match tokio::runtime::Runtime::new() {
-        Ok(runtime) => runtime,
-        Err(error) => return failed(&format!("no threads: {error}")),
-    };
-    // Folder and processes end with what `show` holds, however it ends.
-    runtime.block_on(async {
-        tokio::select! {
-            shown = tokio::time::timeout(BOUND, show()) => match shown {
-                Ok(Ok(())) => ExitCode::SUCCESS,
-                Ok(Err(reason)) => failed(&reason),
-                Err(_) => failed(&format!("it took longer than {} s", BOUND.as_secs())),
-            },
-            _ = tokio::signal::ctrl_c() => {
-                eprintln!("\nInterrupted: all processes are stopped and their data is deleted.");
-                ExitCode::from(INTERRUPTED)
-            }
-        }
-    })
-}
-
-fn failed(reason: &str) -> ExitCode {
-    eprintln!("\nThe demo failed: {reason}");
-    ExitCode::FAILURE
+    stage::run(show())
 }
 
 async fn show() -> Outcome<()> {
