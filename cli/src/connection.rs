@@ -21,7 +21,7 @@ pub(crate) struct ConnectionArgs {
     /// Address of the server, or several with commas between: https://host:port, or
     /// http://host:port for plain text. Commands about one node (status, operator init,
     /// unseal, seal, raft join) use the first. Default: https://127.0.0.1:8200. Also
-    /// TENURE_ADDR, VAULT_ADDR
+    /// TENURE_ADDR, VAULT_ADDR; an agent's TENURE_AGENT_ADDR, VAULT_AGENT_ADDR go before these
     #[arg(long, value_name = "URL[,URL]")]
     pub(crate) address: Option<String>,
 
@@ -60,6 +60,7 @@ impl ConnectionArgs {
         let addresses = self
             .address
             .clone()
+            .or_else(|| env.setting("AGENT_ADDR"))
             .or_else(|| env.setting("ADDR"))
             .unwrap_or_else(|| DEFAULT_ADDRESS.to_owned());
         let mut builder = Client::builder()

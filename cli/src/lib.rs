@@ -60,6 +60,7 @@ it is sealed or not initialised, 1 on any error.
 
 Environment (the TENURE_ form wins; one that is set to nothing counts as not set):
   TENURE_ADDR, VAULT_ADDR                        Addresses of the servers, as -address
+  TENURE_AGENT_ADDR, VAULT_AGENT_ADDR            Address of an agent to call in their place
   TENURE_TOKEN, VAULT_TOKEN                      The token to call with
   TENURE_CACERT, VAULT_CACERT                    As -ca-cert
   TENURE_CLIENT_CERT, VAULT_CLIENT_CERT          As -client-cert
