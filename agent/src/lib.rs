@@ -9,6 +9,7 @@
 //!                                       lifetimes ──┘  what ends anywhere is answered no more
 //! ```
 
+mod atomic_file;
 pub mod auth;
 pub mod cache;
 pub mod config;
@@ -20,6 +21,7 @@ mod run;
 pub mod session;
 pub mod sink;
 pub mod template;
+mod wait;
 
 pub use config::Options;
 pub use run::{RunError, serve};

@@ -89,3 +89,7 @@ pub const REVIEW_MS_MAX: u64 = 30_000;
 pub const WARNING_CHARS_MAX: usize = 256;
 /// Most warnings for one pod.
 pub const WARNINGS_MAX: usize = 16;
+/// So often a request waits for an equal one before it goes by itself.
+pub const SHARED_WAITS_MAX: usize = 3;
+/// Most bytes of a path in the log.
+pub const LOGGED_PATH_BYTES_MAX: usize = 2_048;

@@ -3,7 +3,6 @@
 mod banner;
 mod pid_file;
 mod reload;
-mod signals;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +10,8 @@ use std::time::Duration;
 use tenure_edge::config::{ConfigError, Environment};
 use tenure_edge::listen::ListenError;
 use tenure_edge::process;
-use tenure_edge::telemetry::{LogHandle, LogTarget, Metrics, install_panic_hook, start_logs};
+use tenure_edge::signals::{Signal, Signals};
+use tenure_edge::telemetry::{LogHandle, Metrics, install_logs};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::interval;
@@ -19,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::pid_file::PidFile;
 use self::reload::Reload;
-use self::signals::{Signal, Signals};
 use crate::auth::Handler;
 use crate::config::{AgentConfig, Options};
 use crate::limits::{CERTIFICATES_LOOK_MS, END_MS_MAX, EXEC_END_MS_MAX};
@@ -98,14 +97,10 @@ pub fn serve(options: &Options) -> Result<u8, RunError> {
 
 async fn run(config: AgentConfig, options: &Options) -> Result<(), RunError> {
     let metrics = Arc::new(Metrics::new());
-    let started = start_logs(config.log, LogTarget::Stderr, &metrics);
-    let (subscriber, logs) = started.map_err(|source| RunError::Io {
+    let logs = install_logs(config.log, &metrics).map_err(|source| RunError::Io {
         what: "starting the log".to_owned(),
         source,
     })?;
-    // A second agent in one process keeps the first one's log.
-    let _ = tracing::subscriber::set_global_default(subscriber);
-    install_panic_hook();
     process::harden();
     for warning in &config.warnings {
         tracing::warn!(target: "tenure_agent::config", "{warning}");
@@ -128,7 +123,10 @@ async fn run_logged(
     metrics: &Arc<Metrics>,
 ) -> Result<(), RunError> {
     // From here on a signal ends the agent in order.
-    let mut signals = Signals::listen()?;
+    let mut signals = Signals::listen().map_err(|source| RunError::Io {
+        what: "listening for signals".to_owned(),
+        source,
+    })?;
     let client = config.cluster.client().map_err(RunError::Cluster)?;
     let _pid_file = config.pid_file.as_deref().map(PidFile::write).transpose()?;
     banner::show(&config);
@@ -180,8 +178,10 @@ async fn run_logged(
     });
 
     let runs_program = config.template.exec.is_some();
-    if !config.template.is_empty() {
-        let (templates, ends) = (config.template.clone(), proxy.lease_ends());
+    let (publish_templates, templates) = watch::channel(config.template.clone());
+    // SIGHUP may bring the first template.
+    if !config.template.is_empty() || config.auto_auth.is_some() && !once {
+        let ends = proxy.lease_ends();
         let rendering = template::run(templates, proxy, sessions, ends, once, stop.clone());
         parts.writing.spawn(async move {
             match rendering.await {
@@ -199,6 +199,7 @@ async fn run_logged(
         config,
         logs,
         clients: publish_client,
+        templates: publish_templates,
     };
     let mut result = parts
         .until_stopped(&mut signals, &quit, &mut reload, once)

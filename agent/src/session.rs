@@ -16,6 +16,13 @@ pub struct Session {
     pub accessor: String,
 }
 
+impl Session {
+    /// Whether both are the same login, perhaps over other connections.
+    pub(crate) fn has_token_of(&self, other: &Self) -> bool {
+        self.token.expose() == other.token.expose()
+    }
+}
+
 /// Whoever follows the logins. `None`: there is none yet, or no longer. After SIGHUP the same token may come
 /// with another client.
 pub type Sessions = watch::Receiver<Option<Arc<Session>>>;

@@ -5,8 +5,8 @@
 use std::time::{Duration, Instant};
 
 use fake::{Fake, ROOT, refusal};
-use tenure_agent::lifetimes::{Change, GivenLife, Kept, Lifetimes};
-use tenure_client::{Client, Secret};
+use tenure_agent::lifetimes::{GivenLife, Lifetimes};
+use tenure_client::{Client, Renewable, RenewalEvent, Secret};
 use tenure_proto::v1::{self, lease_event::Subject};
 use tokio::{sync::watch, time::timeout};
 use tonic::Code;
@@ -49,10 +49,10 @@ fn ended(id: &str) -> v1::LeaseEvent {
     }
 }
 
-async fn next_end(lifetimes: &Lifetimes) -> (Kept, String) {
+async fn next_end(lifetimes: &Lifetimes) -> (Renewable, String) {
     let reading = async {
         loop {
-            if let (kept, Change::Ended { reason }) = lifetimes.next().await {
+            if let (kept, RenewalEvent::Gone { reason }) = lifetimes.next().await {
                 return (kept, reason);
             }
         }
@@ -116,12 +116,12 @@ async fn nothing_is_missed_when_watches_begin_anew() {
     let (first, reason) = next_end(&lifetimes).await;
     assert_eq!(
         (first, reason.as_str()),
-        (Kept::Token("b".into()), "INVALID_TOKEN")
+        (Renewable::NamedToken("b".into()), "INVALID_TOKEN")
     );
     let mut others = vec![next_end(&lifetimes).await, next_end(&lifetimes).await];
     others.sort();
     let wanted = [("one", "REVOKED"), ("three", "INVALID_TOKEN")];
-    let wanted = wanted.map(|(id, reason)| (Kept::Lease(id.into()), reason.to_owned()));
+    let wanted = wanted.map(|(id, reason)| (Renewable::Lease(id.into()), reason.to_owned()));
     assert_eq!(others, wanted);
     until("it is looked up after the gap", || renewed("two") == 2).await;
     {

@@ -6,4 +6,5 @@ pub mod config;
 pub mod limits;
 pub mod listen;
 pub mod process;
+pub mod signals;
 pub mod telemetry;

@@ -24,10 +24,8 @@ use tenure_edge::{
         Operators, serve_health,
     },
     process,
-    telemetry::{
-        LogHandle, LogTarget, Metrics, MetricsListener, install_panic_hook, serve_metrics,
-        start_logs,
-    },
+    signals::Signals,
+    telemetry::{LogHandle, Metrics, MetricsListener, install_logs, serve_metrics},
 };
 use tenure_proto::v1;
 use tenure_raft::{
@@ -41,11 +39,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 pub use self::dev::{Dev, DevReady};
-use self::{
-    client_listener::ServedListener,
-    reload::Reload,
-    signals::{Signals, until_stopped},
-};
+use self::{client_listener::ServedListener, reload::Reload, signals::until_stopped};
 use crate::{
     api::{ApiRouter, Receiver, Services, grpc, http},
     audit::Audit,
@@ -207,14 +201,10 @@ fn node_config(config: &Config) -> NodeConfig {
 
 async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Result<(), RunError> {
     let metrics = Arc::new(Metrics::new());
-    let started = start_logs(config.log, LogTarget::Stderr, &metrics);
-    let (subscriber, logs) = started.map_err(|source| RunError::Io {
+    let logs = install_logs(config.log, &metrics).map_err(|source| RunError::Io {
         what: "starting the log",
         source,
     })?;
-    // A second server in one process keeps the first one's log.
-    let _ = tracing::subscriber::set_global_default(subscriber);
-    install_panic_hook();
     process::harden();
     bound_connections(&mut config);
     for warning in &config.warnings {
@@ -340,7 +330,10 @@ async fn run_logged(
     });
 
     // From here on a signal ends the server in order.
-    let signals = Signals::listen()?;
+    let signals = Signals::listen().map_err(|source| RunError::Io {
+        what: "listening for signals",
+        source,
+    })?;
     let stop = CancellationToken::new();
     let mut tasks = JoinSet::new();
     let listeners = listen(&config, &services, &node, &metrics, &stop, &mut tasks).await?;

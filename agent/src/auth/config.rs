@@ -2,20 +2,17 @@
 
 use std::time::Duration;
 
-use tenure_edge::config::defaults::{HOUR, SECOND};
+use tenure_edge::config::defaults::{DAY, HOUR, SECOND};
 use tenure_edge::config::keys::Foreign::RefusedUnless;
 use tenure_edge::config::keys::{Table, Takes, duration, key, needed, no, none};
 use tenure_edge::config::{ConfigError, Section, as_string};
 
 use super::methods::Method;
-use crate::sink::config::SinkConfig;
+use crate::sink::config::{SinkConfig, WRAP_TTL};
 
 /// How long the first login that fails is waited after, and the longest wait, as in Vault.
 const MIN_BACKOFF: Duration = SECOND;
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
-const DAY: Duration = Duration::from_secs(86_400);
-/// Wrapped answers wait for at most so long.
-pub(crate) const WRAP_TTL: Takes = Takes::Duration(SECOND, Duration::from_secs(32 * 86_400));
 
 /// `auto_auth`.
 pub const AUTO_AUTH: Table = Table {

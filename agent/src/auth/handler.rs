@@ -6,22 +6,20 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tenure_client::proto::{self, WatchRequest, lease_event::Subject};
-use tenure_client::{Client, Error, ErrorKind, RenewalEvent, Renewer, Secret};
+use tenure_client::proto;
+use tenure_client::{Client, Error, ErrorKind, INVALID_TOKEN, RenewalEvent, Renewer, Secret};
 use tokio::sync::watch;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::sleep;
 
-use super::backoff::{Backoff, part};
 use super::config::MethodConfig;
 use super::methods::Proof;
 use super::resume;
-use crate::limits::{END_LOOK_MS, END_WATCH_RETRY_MS, LOGIN_ROOM_PART, OPENING_LOOK_MS};
+use super::token_end::ended;
+use crate::limits::{LOGIN_ROOM_PART, OPENING_LOOK_MS};
 use crate::session::{Clients, Publisher, Session};
 use crate::sink::config::SinkConfig;
 use crate::sink::{Issued, wrap_info_text};
-
-/// The reason of a token that is no more.
-const INVALID_TOKEN: &str = "INVALID_TOKEN";
+use crate::wait::{Backoff, part, until};
 
 /// What keeps the agent logged in.
 pub(crate) struct Handler {
@@ -82,6 +80,12 @@ impl Handler {
             };
             let begun = Instant::now();
             match login {
+                // A file may hold the same token until its very end: that is no news, and no reason to hurry.
+                Login::Held(token) if self.is_in_force(&token.session) => {
+                    self.sessions.send_replace(Some(Arc::clone(&token.session)));
+                    old = self.hold(token).await;
+                    sleep(min.saturating_sub(begun.elapsed())).await;
+                }
                 Login::Held(token) => {
                     self.publish(&token.session);
                     self.method.method.accepted().await;
@@ -163,6 +167,11 @@ impl Handler {
         }
         tracing::info!("authentication successful, sending token to sinks");
         let auth = login.auth;
+        if auth.num_uses.is_some() {
+            tracing::warn!(
+                "the token is limited in uses, and the agent's own renewals spend them: set token_num_uses=0"
+            );
+        }
         let session = Session {
             client: login.client,
             token: Secret::new(auth.client_token),
@@ -178,6 +187,13 @@ impl Handler {
     async fn resume(&self, client: &Client) -> Option<Token> {
         let (holder, found) = resume::find(client, &self.method.mount, &self.sinks).await?;
         Some(Token::found(holder, found))
+    }
+
+    fn is_in_force(&self, session: &Session) -> bool {
+        let in_force = self.sessions.borrow();
+        in_force
+            .as_ref()
+            .is_some_and(|known| known.has_token_of(session))
     }
 
     /// Tells everybody of a token, the sinks too.
@@ -344,64 +360,10 @@ async fn withdraw(sessions: Publisher, old: Option<Old>) -> Infallible {
     pending().await
 }
 
-async fn until(at: Option<Instant>) {
-    match at {
-        Some(at) => sleep_until(at.into()).await,
-        None => pending().await,
-    }
-}
-
 /// When to log in again: there is time for many tries, and agents that were started together don't come together.
 fn before(ends: Instant) -> Instant {
     let now = Instant::now();
     let left = ends.saturating_duration_since(now);
     let room = left / LOGIN_ROOM_PART;
     now + (left - room - part(room / 2))
-}
-
-/// Comes when somebody has ended the token: over a stream that the server closes then, or on which it says so.
-/// Without the right to watch, it is looked for now and then.
-async fn ended(client: &Client, accessor: &str) {
-    if accessor.is_empty() {
-        return pending().await;
-    }
-    let mut watch = client.watch(WatchRequest {
-        accessor: accessor.to_owned(),
-        ..WatchRequest::default()
-    });
-    let is_own = |subject: &Option<Subject>| matches!(subject, Some(Subject::TokenAccessor(of)) if of == accessor);
-    loop {
-        match watch.next().await {
-            Ok(news) if news.events.iter().any(|event| is_own(&event.subject)) => return,
-            Ok(_) => {}
-            Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
-            Err(error) if error.is_transient() => {
-                let wait = Duration::from_millis(END_WATCH_RETRY_MS);
-                sleep(wait + part(wait)).await;
-            }
-            Err(error) if error.is_compacted() => {
-                watch = client.watch(WatchRequest {
-                    accessor: accessor.to_owned(),
-                    ..WatchRequest::default()
-                });
-            }
-            Err(error) => {
-                tracing::debug!(%error, "the token's end can't be watched: it is looked for now and then");
-                return look(client).await;
-            }
-        }
-    }
-}
-
-async fn look(client: &Client) {
-    let every = Duration::from_millis(END_LOOK_MS);
-    loop {
-        sleep(every - part(every / 4)).await;
-        match client.lookup_self().await {
-            // Each look would cost a use.
-            Ok(found) if found.num_uses.is_some() => return pending().await,
-            Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
-            Ok(_) | Err(_) => {}
-        }
-    }
 }

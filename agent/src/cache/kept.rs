@@ -51,6 +51,8 @@ pub struct Found {
     pub held: Held,
     /// How long.
     pub life: Duration,
+    /// Whether it can be renewed. If not, its end is followed, and nobody gets it a second time.
+    pub renewable: bool,
     /// Where that stands.
     pub life_at: LifeAt,
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tenure_client::{GivenLife, Secret};
+use tenure_client::{GivenLife, Renewable, RenewalEvent, Secret};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
@@ -10,7 +10,6 @@ use tracing::debug;
 use super::kept::{Found, Held};
 use super::store::{Gone, Life};
 use super::{Asked, Cache, Key, LOG};
-use crate::lifetimes::{Change, Kept};
 use crate::session::{Session, Sessions};
 
 /// How the names begin under which the agent's own tokens are kept alive if they are batch tokens, which have no
@@ -51,7 +50,7 @@ impl Cache {
         let given = GivenLife {
             asked_at: asked.asked_at.into_std(),
             life: Some(found.life),
-            renewable: true,
+            renewable: found.renewable,
         };
         let (path, method) = (asked.path, asked.method);
         let kept = match (&found.held, &asked.accessor) {
@@ -107,50 +106,51 @@ impl Cache {
         }
     }
 
-    fn take(&self, kept: &Kept, change: Change) {
-        match change {
-            Change::Renewed { ends_at: None, .. } => {}
-            Change::Renewed {
-                ends_at: Some(ends_at),
-                ..
-            } => {
-                let now = Instant::now();
-                let left = Instant::from_std(ends_at).saturating_duration_since(now);
-                let mut store = self.store();
-                let key = match kept {
-                    Kept::Lease(id) => store.at_lease(id),
-                    Kept::Token(accessor) => store.at_accessor(accessor),
-                };
-                let entry = key.and_then(|key| store.renewed(&key, left, now));
-                let path = entry.map(|entry| Arc::clone(&entry.path));
-                drop(store);
-                match (path.as_deref(), kept) {
-                    (Some(path), Kept::Lease(_)) => debug!(target: LOG, path, "secret renewed"),
-                    (Some(path), Kept::Token(_)) => {
-                        debug!(target: LOG, path, "renewal received; updating cache");
-                    }
-                    (None, _) => {}
-                }
+    fn take(&self, kept: &Renewable, news: RenewalEvent) {
+        match news {
+            RenewalEvent::Renewed { ends_at, .. } | RenewalEvent::ReachedMax { ends_at } => {
+                self.renewed(kept, ends_at.into())
             }
-            Change::Failing { error, .. } => {
+            RenewalEvent::Failing { error, .. } => {
                 debug!(target: LOG, %error, "a renewal failed, and is tried again");
             }
-            Change::Ended { reason } => {
-                let gone = match kept {
-                    Kept::Lease(id) => self.store().remove_lease(id),
-                    Kept::Token(accessor) => {
-                        // Who revokes it may let its children live on. Of each that has ended, too, it is told here.
-                        let mut store = self.store();
-                        let token = store.token_of(accessor);
-                        token.map_or_else(Vec::new, |token| store.remove_orphaning(&token))
-                    }
-                };
-                if !gone.is_empty() {
-                    debug!(target: LOG, reason, "ended in the cluster");
-                }
-                self.evicted(&gone, "ended");
-            }
+            RenewalEvent::Gone { reason } => self.ended(kept, &reason),
+            _ => {}
         }
+    }
+
+    fn renewed(&self, kept: &Renewable, end: Instant) {
+        let mut store = self.store();
+        let key = match kept {
+            Renewable::Lease(id) => store.at_lease(id),
+            Renewable::NamedToken(accessor) => store.at_accessor(accessor),
+            Renewable::Token => None,
+        };
+        let entry = key.and_then(|key| store.renewed(&key, end));
+        let path = entry.map(|entry| Arc::clone(&entry.path));
+        drop(store);
+        let Some(path) = path.as_deref() else { return };
+        debug!(target: LOG, path, "secret renewed");
+        if matches!(kept, Renewable::NamedToken(_)) {
+            debug!(target: LOG, path, "renewal received; updating cache");
+        }
+    }
+
+    fn ended(&self, kept: &Renewable, reason: &str) {
+        let gone = match kept {
+            Renewable::Lease(id) => self.store().remove_lease(id),
+            Renewable::NamedToken(accessor) => {
+                // Who revokes it may let its children live on. Of each that has ended, too, it is told here.
+                let mut store = self.store();
+                let token = store.token_of(accessor);
+                token.map_or_else(Vec::new, |token| store.remove_orphaning(&token))
+            }
+            Renewable::Token => return,
+        };
+        if !gone.is_empty() {
+            debug!(target: LOG, reason, "ended in the cluster");
+        }
+        self.evicted(&gone, "ended");
     }
 }
 
@@ -203,6 +203,7 @@ mod tests {
         let found = Found {
             held,
             life: Duration::from_secs(60),
+            renewable: true,
             life_at: LifeAt::Json(0..1),
         };
         cache.keep(&asked, &answer, found);
@@ -231,7 +232,10 @@ mod tests {
         keep(&cache, "b", "child", Some(&parent));
         let ended = |token: &str| {
             let reason = "INVALID_TOKEN".to_owned();
-            cache.take(&Kept::Token(token.to_owned()), Change::Ended { reason });
+            cache.take(
+                &Renewable::NamedToken(token.to_owned()),
+                RenewalEvent::Gone { reason },
+            );
         };
         ended("parent");
         assert!(!cache.knows(&parent) && cache.knows(&child));

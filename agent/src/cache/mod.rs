@@ -104,7 +104,7 @@ impl Cache {
         })
     }
 
-    /// The ids of leases that were kept and are no longer, because they have ended or were cleared.
+    /// The ids of leases and the accessors of tokens that were kept, and have ended or were cleared.
     pub fn lease_ends(&self) -> broadcast::Receiver<Arc<str>> {
         self.lease_ends.subscribe()
     }
@@ -175,16 +175,23 @@ impl Cache {
         // Equal requests may have gone side by side: each caller uses what he got. The first answer is the one that is
         // found again, and the others live on beside it.
         let is_taken = (store.find(&asked.key, now)).is_some_and(|first| first.life != entry.life);
-        let key = match (is_taken, &entry.life) {
-            (false, _) => asked.key,
-            (true, Life::Lease(id)) => self.key_of(&[b"lease", id.as_bytes()]),
-            (true, Life::Token(_, accessor)) => self.key_of(&[b"accessor", accessor.as_bytes()]),
+        let key = match is_taken || !found.renewable {
+            false => asked.key,
+            true => self.key_of_no_request(&entry.life),
         };
         let gone = store.insert(key, entry);
         drop(store);
         // Nobody ends their leases: who was given them may use them until they end by themselves.
         self.evicted(&gone, "room");
         self.keep_alive(asked, &key, &found);
+    }
+
+    /// Under this key something is kept alive without being handed out.
+    fn key_of_no_request(&self, life: &Life) -> Key {
+        match life {
+            Life::Lease(id) => self.key_of(&[b"lease", id.as_bytes()]),
+            Life::Token(_, accessor) => self.key_of(&[b"accessor", accessor.as_bytes()]),
+        }
     }
 
     /// Forgets what a request has ended.
@@ -198,13 +205,7 @@ impl Cache {
             }
             Ends::Accessor(accessor) => self.remove_accessor(accessor),
             Ends::Lease(id) => self.store().remove_lease(id),
-            Ends::Prefix(prefix) => self.store().remove_all(|entry| match &entry.life {
-                Life::Lease(id) => is_below(id, prefix),
-                Life::Token(..) => {
-                    let path = entry.path.strip_prefix("/v1/").unwrap_or(&entry.path);
-                    is_below(path, prefix)
-                }
-            }),
+            Ends::Prefix(prefix) => self.remove_prefix(prefix, own),
         };
         if gone.is_empty() {
             return;
@@ -220,6 +221,27 @@ impl Cache {
         debug!(target: LOG, "successfully cleared matching cache entries");
         debug!(target: LOG, "triggered caching eviction from revocation request");
         self.evicted(&gone, "revoked");
+    }
+
+    /// Hands out nothing more of what lies under a revoked prefix. Without sudo a caller ends only its own leases, and
+    /// the answer doesn't tell: so all else is renewed until the cluster says that it has ended.
+    fn remove_prefix(&self, prefix: &str, caller: Option<&Secret>) -> Vec<Gone> {
+        let caller = caller.map(|token| self.keys.of_token(token));
+        let mut store = self.store();
+        let below = store.remove_all(|entry| match &entry.life {
+            Life::Lease(id) => is_below(id, prefix),
+            Life::Token(..) => {
+                let path = entry.path.strip_prefix("/v1/").unwrap_or(&entry.path);
+                is_below(path, prefix)
+            }
+        });
+        let (mut gone, others): (Vec<_>, Vec<_>) = below.into_iter().partition(|(_, entry)| {
+            entry.owner == caller && matches!(&entry.life, Life::Lease(id) if is_below(id, prefix))
+        });
+        for (_, entry) in others {
+            gone.extend(store.insert(self.key_of_no_request(&entry.life), entry));
+        }
+        gone
     }
 
     fn remove_token(&self, token: &Secret) -> Vec<Gone> {
@@ -264,9 +286,8 @@ impl Cache {
             debug!(target: LOG, path, "context cancelled; stopping renewer");
             debug!(target: LOG, id = ?key, path, method, "evicting index from cache");
             self.metrics.evicted(why);
-            if let Life::Lease(id) = &entry.life
-                && !matches!(why, "room" | "unfollowed")
-            {
+            if !matches!(why, "room" | "unfollowed") {
+                let (Life::Lease(id) | Life::Token(_, id)) = &entry.life;
                 // Nobody may follow them.
                 let _ = self.lease_ends.send(Arc::from(id.as_str()));
             }

@@ -3,11 +3,10 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::kept::{Kept, fresh_until};
+use super::kept::Kept;
 use super::{Holder, Key};
 
 /// What lives on, as the store knows it.
@@ -248,12 +247,11 @@ impl Store {
         gone
     }
 
-    /// Takes over how long what is at a key lives from now on.
-    pub fn renewed(&mut self, key: &Key, life: Duration, now: Instant) -> Option<&Entry> {
+    /// Takes over when what is at a key ends. The margin before its end stays, also when renewals give less and less.
+    pub fn renewed(&mut self, key: &Key, end: Instant) -> Option<&Entry> {
         let entry = &mut self.slots.get_mut(key)?.entry;
-        if let Some(end) = now.checked_add(life) {
-            (entry.end, entry.fresh_until) = (end, fresh_until(end, life));
-        }
+        let margin = entry.end.saturating_duration_since(entry.fresh_until);
+        (entry.end, entry.fresh_until) = (end, end.checked_sub(margin).unwrap_or(end));
         Some(entry)
     }
 

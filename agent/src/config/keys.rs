@@ -196,5 +196,5 @@ pub const RETRY: Table = Table {
         "Negative: a call is never tried again. All else: it is, at each server in turn, for as long as its time \
          lasts, and never where it might be carried out twice.",
     )],
-    foreign: &[("backoff", Ignored("waits grow from 50 ms to 2 s"))],
+    foreign: &[("backoff", Ignored("waits grow from 25 ms to 1 s"))],
 };

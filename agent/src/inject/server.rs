@@ -16,11 +16,12 @@ use tenure_edge::limits::EdgeLimits;
 use tenure_edge::listen::{
     BodyBudget, BoxedService, ClientListener, Edge, ListenError, Methods, Operators, serve_clients,
 };
-use tenure_edge::telemetry::{LogTarget, Metrics, install_panic_hook, start_logs};
-use tokio::signal::unix::{SignalKind, signal};
+use tenure_edge::signals::{Signal, Signals};
+use tenure_edge::telemetry::{Metrics, install_logs};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::{Code, Status};
+use tonic_types::StatusExt;
 
 use super::annotation::Defaults;
 use super::review;
@@ -74,12 +75,8 @@ pub fn serve(options: InjectorOptions) -> Result<(), InjectorError> {
     let runtime = tokio::runtime::Runtime::new().map_err(io("starting threads"))?;
     runtime.block_on(async {
         let metrics = Arc::new(Metrics::new());
-        let started = start_logs(options.log, LogTarget::Stderr, &metrics);
-        let (subscriber, logs) = started.map_err(io("starting the log"))?;
-        // A second one in a process keeps the first one's log.
-        let _ = tracing::subscriber::set_global_default(subscriber);
-        install_panic_hook();
-        let mut term = signal(SignalKind::terminate()).map_err(io("listening to signals"))?;
+        let logs = install_logs(options.log, &metrics).map_err(io("starting the log"))?;
+        let mut signals = Signals::listen().map_err(io("listening to signals"))?;
         let listener = bind(&options).await?;
         tracing::info!(address = %listener.address(), "pods get their agents here");
         let stop = CancellationToken::new();
@@ -90,10 +87,8 @@ pub fn serve(options: InjectorOptions) -> Result<(), InjectorError> {
             stop.clone(),
         );
         let served = tokio::spawn(served);
-        tokio::select! {
-            _ = term.recv() => {}
-            _ = tokio::signal::ctrl_c() => {}
-        }
+        // It has no configuration to read again.
+        while let Signal::Reload = signals.next().await {}
         tracing::info!("the webhook stops");
         stop.cancel();
         let _ = served.await;
@@ -141,7 +136,11 @@ fn pattern_of(path: &str) -> &'static str {
 
 /// What the listener refuses: the API server writes it to its log.
 fn refuse_http(refusal: &Status) -> Response<Body> {
+    let info = refusal.get_details_error_info();
     let status = match refusal.code() {
+        _ if info.is_some_and(|info| info.reason == "MESSAGE_TOO_LARGE") => {
+            StatusCode::PAYLOAD_TOO_LARGE
+        }
         Code::ResourceExhausted | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
         Code::Internal => StatusCode::INTERNAL_SERVER_ERROR,

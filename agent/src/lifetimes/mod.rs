@@ -39,40 +39,6 @@ struct Parts {
     roster: Roster,
 }
 
-/// What is kept alive.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kept {
-    /// The token of this accessor.
-    Token(String),
-    /// The lease of this id.
-    Lease(String),
-}
-
-/// What became of it. Ends are times of this machine's monotonic clock.
-#[derive(Clone, Debug)]
-pub enum Change {
-    /// It lives until then. `None`: without end, or its end isn't known here.
-    Renewed {
-        /// When it ends without another renewal.
-        ends_at: Option<Instant>,
-        /// It can't be renewed any more.
-        is_last: bool,
-    },
-    /// A renewal failed, and is tried again as long as it lives.
-    Failing {
-        /// Why.
-        error: Error,
-        /// When it ends if that goes on, if that is known.
-        ends_at: Option<Instant>,
-    },
-    /// It is no more, and is kept no longer.
-    Ended {
-        /// `EXPIRED`, `REVOKED`, or the reason with which the cluster refuses it (`INVALID_TOKEN`,
-        /// `LEASE_NOT_FOUND`).
-        reason: String,
-    },
-}
-
 impl Lifetimes {
     /// Begins with nothing to keep. Streams are opened by the token of the session, or, while there is none,
     /// by one of those that are kept, over the newest of `clients`. Must be called within a tokio runtime.
@@ -122,12 +88,18 @@ impl Lifetimes {
         given: GivenLife,
     ) -> Result<(), Error> {
         let Parts { renewer, roster } = &*self.0.parts;
-        let wait = match roster.is_watched(accessor) {
+        let was_watched = roster.is_watched(accessor);
+        let wait = match was_watched {
             true => Duration::ZERO,
             // It is renewed as soon as its token is.
             false => Duration::from_millis(LIFETIMES_WATCH_WAIT_MS),
         };
-        renewer.keep_lease_of(accessor, lease_id, given, Instant::now() + wait)
+        renewer.keep_lease_of(accessor, lease_id, given, Instant::now() + wait)?;
+        if !was_watched && roster.is_watched(accessor) {
+            // The watch has begun in between, and knew nothing of this lease.
+            renewer.renew_leases_of(accessor);
+        }
+        Ok(())
     }
 
     /// Keeps a token no longer, nor its leases: they end by their time.
@@ -144,30 +116,12 @@ impl Lifetimes {
 
     /// What happened next. With a token each of its leases is told as ended. Of each token and lease only the
     /// latest change waits to be read. Dropping the future loses nothing.
-    pub async fn next(&self) -> (Kept, Change) {
-        loop {
-            let (kept, news) = self.0.parts.renewer.next().await;
-            let kept = match kept {
-                Renewable::NamedToken(accessor) => Kept::Token(accessor),
-                Renewable::Lease(id) => Kept::Lease(id),
-                Renewable::Token => continue,
-            };
-            let renewed = |ends_at, is_last| Change::Renewed { ends_at, is_last };
-            let change = match news {
-                RenewalEvent::Renewed { ends_at, .. } => renewed(Some(ends_at), false),
-                RenewalEvent::ReachedMax { ends_at } => renewed(Some(ends_at), true),
-                RenewalEvent::NotRenewable { ends_at } => renewed(ends_at, true),
-                RenewalEvent::Failing { error, ends_at } => Change::Failing { error, ends_at },
-                RenewalEvent::Gone { reason } => {
-                    if let Kept::Token(accessor) = &kept {
-                        self.0.parts.roster.remove(accessor);
-                    }
-                    Change::Ended { reason }
-                }
-                _ => continue,
-            };
-            return (kept, change);
+    pub async fn next(&self) -> (Renewable, RenewalEvent) {
+        let news = self.0.parts.renewer.next().await;
+        if let (Renewable::NamedToken(accessor), RenewalEvent::Gone { .. }) = &news {
+            self.0.parts.roster.remove(accessor);
         }
+        news
     }
 }
 

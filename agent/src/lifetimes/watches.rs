@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tenure_client::{
-    Client, Error, Renewable, Secret, Watch,
+    Client, Error, INVALID_TOKEN, Renewable, Secret, Watch,
     proto::{LeaseEventKind, WatchRequest, WatchResponse, lease_event::Subject},
 };
 use tokio::{
@@ -18,9 +18,6 @@ use crate::{
     limits::{LIFETIMES_WATCH_PACE_MS, LIFETIMES_WATCH_RETRY_MS},
     session::{Clients, Sessions},
 };
-
-/// The reason of a token that is no more, and with which the cluster refuses it.
-const INVALID_TOKEN: &str = "INVALID_TOKEN";
 
 /// Follows the login in force, and begins a watch wherever there are tokens for another one.
 pub(super) async fn run(parts: Arc<Parts>, mut clients: Clients, mut sessions: Sessions) {

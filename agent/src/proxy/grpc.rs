@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use http::Request;
+use http::{Method, Request};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost_types::FileDescriptorSet;
@@ -15,7 +15,7 @@ use tenure_client::{
     proto::{self, Rpc},
 };
 use tenure_edge::listen::RequestId;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::http::json_without_token;
 use super::paths;
@@ -39,8 +39,11 @@ const REVOKE_ACCESSOR: &str = proto::RevokeAccessorRequest::METHOD;
 const REVOKE_LEASE: &str = proto::RevokeLeaseRequest::METHOD;
 const REVOKE_PREFIX: &str = proto::RevokePrefixRequest::METHOD;
 
-/// The number of `request_id` in ReadRequest.
+/// The numbers of `request_id` in the messages whose answers are kept. Each call has another id, and means the same.
 const READ_ID: u32 = 3;
+const WRITE_ID: u32 = 3;
+const GRANT_ID: u32 = 5;
+const CREATE_TOKEN_ID: u32 = 13;
 /// Methods that change nothing begin so.
 const READING: [&str; 6] = ["Count", "Get", "List", "Lookup", "Read", "Scan"];
 
@@ -104,10 +107,9 @@ fn read(request: &mut Request<Bytes>, message: &[u8], plan: &mut Plan) {
         *request.body_mut() = framed(&message).into();
     }
     let path = call.path.trim_matches('/');
-    plan.path = Some(format!("/v1/{path}"));
+    plan.over_http = Some((Method::GET, format!("/v1/{path}")));
     plan.tells_own_token = paths::tells_own_token(path);
     if paths::may_be_kept(path) {
-        // Each read has another id, and means the same.
         plan.kept_by = without_field(message, READ_ID);
     }
 }
@@ -134,19 +136,29 @@ fn look(
     plan: &mut Plan,
 ) -> Result<(), prost::DecodeError> {
     let mut under = |id: String| plan.repeatable = !id.is_empty();
+    let mut posts = |path: &str| {
+        plan.over_http = Some((Method::POST, format!("/v1/{}", path.trim_end_matches('/'))))
+    };
     match method {
         LOGIN => {
             let call = proto::LoginRequest::decode(message)?;
-            plan.path = Some(format!("/v1/auth/{}", call.path.trim_matches('/')));
+            posts(&format!("auth/{}", call.path.trim_matches('/')));
             (plan.is_login, plan.kept_by) = (true, Some(body.clone()));
         }
         CREATE_TOKEN => {
-            under(proto::CreateTokenRequest::decode(message)?.request_id);
-            plan.kept_by = Some(body.clone());
+            let call = proto::CreateTokenRequest::decode(message)?;
+            under(call.request_id);
+            match call.orphan {
+                true => posts("auth/token/create-orphan"),
+                false => posts(&format!("auth/token/create/{}", call.role)),
+            }
+            plan.kept_by = without_field(message, CREATE_TOKEN_ID);
         }
         GRANT => {
-            under(proto::GrantLeaseRequest::decode(message)?.request_id);
-            plan.kept_by = Some(body.clone());
+            let call = proto::GrantLeaseRequest::decode(message)?;
+            under(call.request_id);
+            posts(&format!("sys/leases/grant/{}", call.path));
+            plan.kept_by = without_field(message, GRANT_ID);
         }
         PATCH => under(proto::PatchRequest::decode(message)?.request_id),
         MOUNT => under(proto::MountRequest::decode(message)?.request_id),
@@ -154,32 +166,42 @@ fn look(
             let call = proto::WriteRequest::decode(message)?;
             under(call.request_id);
             let path = call.path.trim_matches('/');
-            plan.path = Some(format!("/v1/{path}"));
-            plan.kept_by = paths::may_be_kept(path).then(|| body.clone());
+            posts(path);
+            if paths::may_be_kept(path) {
+                plan.kept_by = without_field(message, WRITE_ID);
+            }
             plan.is_login = paths::is_login(path);
             plan.tells_own_token = paths::tells_own_token(path);
             plan.ends = paths::ends(path, &call.data);
         }
         LOOKUP_SELF | RENEW_SELF => plan.tells_own_token = true,
-        REVOKE_SELF => plan.ends = Some(Ends::OwnToken),
+        REVOKE_SELF => {
+            posts("auth/token/revoke-self");
+            plan.ends = Some(Ends::OwnToken);
+        }
         REVOKE_TOKEN => {
             let token = proto::RevokeTokenRequest::decode(message)?.token;
+            posts("auth/token/revoke");
             plan.ends = Some(Ends::Token(Secret::new(token)));
         }
         REVOKE_ORPHAN => {
             let token = proto::RevokeOrphanRequest::decode(message)?.token;
+            posts("auth/token/revoke-orphan");
             plan.ends = Some(Ends::Orphaning(Secret::new(token)));
         }
         REVOKE_ACCESSOR => {
             let accessor = proto::RevokeAccessorRequest::decode(message)?.accessor;
+            posts("auth/token/revoke-accessor");
             plan.ends = Some(Ends::Accessor(accessor));
         }
         REVOKE_LEASE => {
             let id = proto::RevokeLeaseRequest::decode(message)?.lease_id;
+            posts("sys/leases/revoke");
             plan.ends = Some(Ends::Lease(id));
         }
         REVOKE_PREFIX => {
             let prefix = proto::RevokePrefixRequest::decode(message)?.prefix;
+            posts(&format!("sys/leases/revoke-prefix/{prefix}"));
             plan.ends = Some(Ends::Prefix(prefix));
         }
         _ => {}
@@ -188,10 +210,9 @@ fn look(
 }
 
 /// How a call has ended.
-pub fn code_of(answer: &Relayed) -> Code {
+pub fn status_of(answer: &Relayed) -> Option<Status> {
     let trailers = answer.trailers.as_ref().and_then(Status::from_header_map);
-    let status = trailers.or_else(|| Status::from_header_map(&answer.headers));
-    status.map_or(Code::Unknown, |status| status.code())
+    trailers.or_else(|| Status::from_header_map(&answer.headers))
 }
 
 fn lasting(seconds: i64) -> Option<proto::Duration> {
@@ -289,13 +310,15 @@ fn lease(
     Some(Found {
         held: Held::Lease { id },
         life,
+        renewable: true,
         life_at: LifeAt::Message(said),
     })
 }
 
 fn token(auth: proto::Auth, said: fn(i64) -> Vec<u8>) -> Option<Found> {
     let is_kept = auth.renewable && !auth.accessor.is_empty() && !auth.client_token.is_empty();
-    let life = life_of(auth.lease_duration).filter(|_| is_kept)?;
+    // Renewals would spend the uses of a token.
+    let life = life_of(auth.lease_duration).filter(|_| is_kept && auth.num_uses.is_none())?;
     Some(Found {
         held: Held::Token {
             token: Secret::new(auth.client_token),
@@ -303,6 +326,7 @@ fn token(auth: proto::Auth, said: fn(i64) -> Vec<u8>) -> Option<Found> {
             is_orphan: auth.orphan,
         },
         life,
+        renewable: true,
         life_at: LifeAt::Message(said),
     })
 }
@@ -389,6 +413,34 @@ mod tests {
         assert_eq!(none.kept_by, one.kept_by);
         let sent = proto::ReadRequest::decode(message_of(sent.body()).unwrap()).unwrap();
         assert!(!sent.request_id.is_empty() && sent.path == "database/creds/a");
+    }
+
+    #[test]
+    fn writes_that_differ_in_their_ids_are_one() {
+        let keys = |id: &str, name: &str| {
+            let calls = [
+                call(&proto::CreateTokenRequest {
+                    request_id: id.into(),
+                    role: name.into(),
+                    ..Default::default()
+                }),
+                call(&proto::GrantLeaseRequest {
+                    request_id: id.into(),
+                    path: name.into(),
+                    ..Default::default()
+                }),
+                call(&proto::WriteRequest {
+                    request_id: id.into(),
+                    path: name.into(),
+                    ..Default::default()
+                }),
+            ];
+            calls.map(|mut call| plan(&mut call).unwrap().kept_by.unwrap())
+        };
+        assert_eq!(keys("1", "a"), keys("2", "a"));
+        for (one, other) in keys("1", "a").into_iter().zip(keys("1", "b")) {
+            assert_ne!(one, other);
+        }
     }
 
     #[test]

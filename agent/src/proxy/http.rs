@@ -44,7 +44,7 @@ pub fn plan(request: &mut Request<Bytes>) -> Plan {
             false => None,
         },
         tells_own_token: paths::tells_own_token(&path),
-        path: None,
+        over_http: None,
     }
 }
 
@@ -71,22 +71,24 @@ struct Auth<'a> {
     renewable: bool,
     #[serde(default)]
     orphan: bool,
+    #[serde(default)]
+    num_uses: i64,
     #[serde(borrow)]
     lease_duration: Option<&'a RawValue>,
 }
 
-/// What lives on of an answer, and is renewed.
+/// What lives on of an answer.
 pub fn found(answer: &Relayed) -> Option<Found> {
     let envelope: Envelope<'_> = serde_json::from_slice(&answer.body).ok()?;
     if envelope.wrap_info.is_some() {
         return None;
     }
-    let (held, seconds) = match envelope.auth {
+    let (held, renewable, seconds) = match envelope.auth {
         Some(auth) => {
             let auth: Auth<'_> = serde_json::from_str(auth.get()).ok()?;
             let token = Secret::new(auth.client_token);
-            // A batch token has no accessor.
-            if !auth.renewable || token.is_empty() || auth.accessor.is_empty() {
+            // A batch token has no accessor, and renewals would spend the uses of a token.
+            if auth.num_uses != 0 || token.is_empty() || auth.accessor.is_empty() {
                 return None;
             }
             let held = Held::Token {
@@ -94,11 +96,15 @@ pub fn found(answer: &Relayed) -> Option<Found> {
                 accessor: auth.accessor,
                 is_orphan: auth.orphan,
             };
-            (held, auth.lease_duration?)
+            (held, auth.renewable, auth.lease_duration?)
         }
-        None if envelope.renewable && !envelope.lease_id.is_empty() => {
+        None if !envelope.lease_id.is_empty() => {
             let id = envelope.lease_id;
-            (Held::Lease { id }, envelope.lease_duration?)
+            (
+                Held::Lease { id },
+                envelope.renewable,
+                envelope.lease_duration?,
+            )
         }
         None => return None,
     };
@@ -107,6 +113,7 @@ pub fn found(answer: &Relayed) -> Option<Found> {
     let start = (seconds.get().as_ptr() as usize).checked_sub(answer.body.as_ptr() as usize)?;
     Some(Found {
         held,
+        renewable,
         life: Duration::from_secs(life),
         life_at: LifeAt::Json(start..start + seconds.get().len()),
     })
@@ -189,7 +196,10 @@ mod tests {
             r#"{"errors":[]}"#,
             "",
         ] {
-            assert!(found(&answer(body)).is_none(), "{body}");
+            assert!(
+                found(&answer(body)).is_none_or(|found| !found.renewable),
+                "{body}"
+            );
         }
     }
 

@@ -2,6 +2,7 @@
 //! nothing about rights: the cluster judges each request by the token that it is made with.
 
 mod api;
+mod caching;
 mod caller;
 pub mod config;
 mod grpc;
@@ -16,7 +17,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::http::{HeaderValue, Request, Response, StatusCode};
+use ::http::{HeaderValue, Method, Request, Response, StatusCode};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use tenure_client::Relayed;
@@ -27,14 +28,17 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Code, body::Body};
 use tracing::{Instrument, Span, debug, info};
 
+use self::caching::may_be_done;
 use self::caller::Caller;
 use self::config::{ProxyConfig, TokenUse};
 pub use self::keys::TABLES;
 pub use self::listener::Listeners;
 use self::plan::Plan;
-use crate::cache::{self, Asked, Cache, Key, Outcome, Turn, kept::X_CACHE, outcome_of};
+use crate::cache::{self, Cache, Key, Outcome, Turn, kept::X_CACHE, outcome_of};
 use crate::lifetimes::Lifetimes;
-use crate::limits::{FORWARD_MS_MAX, SHARED_CALLS_MAX, TEMPLATE_ANSWER_BYTES_MAX};
+use crate::limits::{
+    FORWARD_MS_MAX, SHARED_CALLS_MAX, SHARED_WAITS_MAX, TEMPLATE_ANSWER_BYTES_MAX,
+};
 use crate::session::{Clients, Sessions};
 
 /// Names in the log: those of Vault's agent.
@@ -43,8 +47,6 @@ const PROXY_LOG: &str = "tenure_agent::cache::apiproxy";
 
 /// The header that asks for a wrapped answer: it is opened once, and kept by nobody.
 const WRAP_TTL: &str = "x-vault-wrap-ttl";
-/// So often a request waits for an equal one before it goes by itself.
-const WAITS_MAX: usize = 3;
 
 /// Passes requests on to the cluster, through the cache. Clones are the same one.
 #[derive(Clone)]
@@ -67,6 +69,8 @@ struct Shared {
 struct Manner {
     token: TokenUse,
     caches: bool,
+    /// The end of what can't be renewed is followed, too: a template has to hear of it.
+    follows_all: bool,
 }
 
 /// A request on its way.
@@ -75,10 +79,12 @@ struct Exchange {
     request: Request<Bytes>,
     plan: Plan,
     caller: Caller,
+    /// Its path and its verb in the log: those that it would have over HTTP, where they are known.
     path: String,
+    method: Method,
     asked_at: Instant,
     until: Instant,
-    caches: bool,
+    manner: Manner,
     /// What stands for it, and for its path, where its answer may be kept.
     keys: Option<(Key, Key)>,
 }
@@ -116,6 +122,7 @@ impl Proxy {
             usual: Manner {
                 token: config.token,
                 caches: config.caches,
+                follows_all: false,
             },
             unary: grpc::unary_methods(),
             places: Arc::new(Semaphore::new(SHARED_CALLS_MAX)),
@@ -127,7 +134,7 @@ impl Proxy {
         &self.0.cache
     }
 
-    /// The ids of leases that [`Self::answer`] gave and won't give again, because they have ended.
+    /// The ids of leases and the accessors of tokens that [`Self::answer`] gave, and that have ended.
     pub fn lease_ends(&self) -> broadcast::Receiver<Arc<str>> {
         self.0.cache.lease_ends()
     }
@@ -138,6 +145,7 @@ impl Proxy {
         let manner = Manner {
             token: TokenUse::WhereNone,
             caches: true,
+            follows_all: true,
         };
         let response = self.carry_out(request, manner).await.into_response();
         let (head, body) = response.into_parts();
@@ -170,8 +178,7 @@ impl Proxy {
             paths::logged(request.uri().path()),
             request.method().clone(),
         );
-        info!(target: LOG, path, %method, "received request");
-        self.identify(&mut request, self.0.usual.token);
+        self.receive(&mut request, self.0.usual.token, (&path, &method));
         info!(target: PROXY_LOG, path, %method, "forwarding request");
         let client = self.0.clients.borrow().clone();
         match client.relay_stream(request).await {
@@ -189,8 +196,14 @@ impl Proxy {
         }
     }
 
-    /// Finds out with which token a request is made, and shows it.
-    fn identify<T>(&self, request: &mut Request<T>, token: TokenUse) -> Caller {
+    /// Logs a request, finds out with which token it is made, and shows that.
+    fn receive<T>(
+        &self,
+        request: &mut Request<T>,
+        token: TokenUse,
+        (path, method): (&str, &Method),
+    ) -> Caller {
+        info!(target: LOG, path, %method, "received request");
         let own = caller::own_token(request.headers());
         let session = match (token, &own) {
             (TokenUse::Never, _) | (TokenUse::WhereNone, Some(_)) => None,
@@ -198,8 +211,7 @@ impl Proxy {
         };
         match (session, own) {
             (Some(session), _) => {
-                let path = paths::logged(request.uri().path());
-                debug!(target: LOG, path, method = %request.method(), "using auto auth token");
+                debug!(target: LOG, path, %method, "using auto auth token");
                 caller::show(request.headers_mut(), &session.token);
                 Caller::Agent(session)
             }
@@ -214,9 +226,6 @@ impl Proxy {
 
     async fn carry_out(&self, mut request: Request<Bytes>, manner: Manner) -> Relayed {
         let protocol = Protocol::of(&request);
-        let path = paths::logged(request.uri().path());
-        info!(target: LOG, path, method = %request.method(), "received request");
-        let caller = self.identify(&mut request, manner.token);
         // Answers are looked into.
         request.headers_mut().remove("accept-encoding");
         request.headers_mut().remove("grpc-accept-encoding");
@@ -227,6 +236,14 @@ impl Proxy {
             },
             Protocol::Http => http::plan(&mut request),
         };
+        let (path, method) = match &plan.over_http {
+            Some((method, path)) => (paths::logged(path), method.clone()),
+            None => (
+                paths::logged(request.uri().path()),
+                request.method().clone(),
+            ),
+        };
+        let caller = self.receive(&mut request, manner.token, (&path, &method));
         if plan.tells_own_token && caller.is_agent() {
             // Wrapped, it would be told to who opens it.
             request.headers_mut().remove(WRAP_TTL);
@@ -242,78 +259,14 @@ impl Proxy {
             plan,
             caller,
             path,
-            caches: manner.caches,
+            method,
+            manner,
             keys: None,
         };
         if manner.caches {
             exchange.keys = self.keys_of(&exchange);
         }
         self.resolve(exchange).await
-    }
-
-    /// What stands for a request whose answer may be kept: made with the token of auto-auth, with one that came
-    /// through here, or a login.
-    fn keys_of(&self, exchange: &Exchange) -> Option<(Key, Key)> {
-        let body = exchange.plan.kept_by.as_ref()?;
-        let headers = exchange.request.headers();
-        if headers.contains_key(WRAP_TTL) {
-            return None;
-        }
-        let token = match &exchange.caller {
-            // Whoever proves to be somebody gets a token of his own, whatever the agent's is now.
-            Caller::Agent(_) | Caller::Nobody if exchange.plan.is_login => "",
-            Caller::Agent(session) => session.token.expose(),
-            Caller::Own(token) if self.is_known(token) => token.expose(),
-            Caller::Own(_) | Caller::Nobody => return None,
-        };
-        let header = |name: &str| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
-        // What a form says, JSON of the same bytes doesn't.
-        let kind = match body.is_empty() {
-            true => b"",
-            false => header("content-type"),
-        };
-        let uri = exchange.request.uri();
-        let target = uri.path_and_query().map_or("/", |target| target.as_str());
-        let protocol: &[u8] = match exchange.protocol {
-            Protocol::Grpc => b"grpc",
-            Protocol::Http => b"http",
-        };
-        let method = exchange.request.method().as_str().as_bytes();
-        let cache = &self.0.cache;
-        let key = cache.key_of(&[
-            protocol,
-            method,
-            target.as_bytes(),
-            token.as_bytes(),
-            header("x-vault-namespace"),
-            kind,
-            body,
-        ]);
-        // Over gRPC the path stands in the message. What a login gives depends on who it is that logs in.
-        let path = match exchange.protocol {
-            Protocol::Http if !uri.path().starts_with("/v1/auth/") => {
-                cache.key_of(&[method, uri.path().as_bytes()])
-            }
-            Protocol::Grpc | Protocol::Http => key,
-        };
-        Some((key, path))
-    }
-
-    /// Whether a token is that of auto-auth, or came through here.
-    fn is_known(&self, token: &tenure_client::Secret) -> bool {
-        let session = self.0.sessions.borrow().clone();
-        session.is_some_and(|session| self.0.cache.is_same(&session.token, token))
-            || self.0.cache.knows(token)
-    }
-
-    /// The name under which a token that is known is kept alive.
-    fn accessor_of(&self, token: &tenure_client::Secret) -> Option<String> {
-        let session = self.0.sessions.borrow().clone();
-        let cache = &self.0.cache;
-        match session.filter(|session| cache.is_same(&session.token, token)) {
-            Some(session) => Some(cache.keep_session(&session)),
-            None => cache.accessor_of(token),
-        }
     }
 
     async fn resolve(&self, exchange: Exchange) -> Relayed {
@@ -327,7 +280,7 @@ impl Proxy {
             }
             return self.forward(&exchange).await;
         };
-        for _ in 0..WAITS_MAX {
+        for _ in 0..SHARED_WAITS_MAX {
             if let Some(answer) = self.0.cache.find(&key) {
                 debug!(target: cache::LOG, path = exchange.path, "returning cached response");
                 return answer;
@@ -368,25 +321,19 @@ impl Proxy {
 
     /// Makes a call, and forgets what it ended.
     async fn forward(&self, exchange: &Exchange) -> Relayed {
-        let (path, method) = (&exchange.path, exchange.request.method());
-        if exchange.caches {
+        let (path, method) = (&exchange.path, &exchange.method);
+        if exchange.manner.caches {
             debug!(target: cache::LOG, path, %method, "forwarding request");
         }
         info!(target: PROXY_LOG, path, %method, "forwarding request");
         let client = self.0.clients.borrow().clone();
         let left = exchange.until.saturating_duration_since(Instant::now());
         let relayed = client.relay(&exchange.request, exchange.plan.repeatable, left);
-        let (mut answer, may_be_done) = match relayed.await {
-            Ok(answer) => {
-                let may_be_done = may_be_done(exchange.protocol, &answer);
-                (answer, may_be_done)
-            }
-            Err(error) => {
-                let refused = refusal::said(exchange.protocol, &refusal::unanswered(&error));
-                (refused, error.applied() == tenure_client::Applied::Maybe)
-            }
-        };
-        if let Some(ends) = exchange.plan.ends.as_ref().filter(|_| may_be_done) {
+        let unanswered = |error| refusal::said(exchange.protocol, &refusal::unanswered(&error));
+        let mut answer = relayed.await.unwrap_or_else(unanswered);
+        if let Some(ends) = &exchange.plan.ends
+            && may_be_done(exchange.protocol, &answer)
+        {
             self.0.cache.end(ends, exchange.caller.token());
         }
         if exchange.plan.tells_own_token && exchange.caller.agents_token_is_in(&answer.body) {
@@ -397,76 +344,10 @@ impl Proxy {
                 Protocol::Http => http::without_token(&mut answer),
             }
         }
-        if exchange.caches {
+        if exchange.manner.caches {
             let miss = HeaderValue::from_static("MISS");
             answer.headers.insert(X_CACHE, miss);
         }
         answer
-    }
-
-    /// Keeps an answer that holds something that lives on.
-    fn keep(&self, exchange: &Exchange, answer: &Relayed) -> Outcome {
-        let Some((key, _)) = exchange.keys else {
-            return Outcome::Plain;
-        };
-        let is_good = match exchange.protocol {
-            Protocol::Grpc => grpc::code_of(answer) == Code::Ok,
-            Protocol::Http => answer.status.is_success(),
-        };
-        if !is_good {
-            return Outcome::Failed;
-        }
-        let found = match (exchange.protocol, &answer.rest) {
-            (_, Some(_)) => None,
-            (Protocol::Grpc, None) => grpc::found(exchange.request.uri().path(), answer),
-            (Protocol::Http, None) => http::found(answer),
-        };
-        let Some(found) = found else {
-            return Outcome::Plain;
-        };
-        let accessor = match &exchange.caller {
-            // There may be another login meanwhile: what this one got is its own all the same.
-            Caller::Agent(session) => Some(self.0.cache.keep_session(session)),
-            Caller::Own(token) => self.accessor_of(token),
-            Caller::Nobody => None,
-        };
-        // Its token may have been revoked meanwhile.
-        if !exchange.plan.is_login && accessor.is_none() {
-            return Outcome::Failed;
-        }
-        let path = exchange.plan.path.as_deref().map(paths::logged);
-        let path = path.as_deref().unwrap_or(&exchange.path);
-        let method = exchange.request.method().as_str();
-        let kind = match &found.held {
-            cache::kept::Held::Lease { .. } => "processing lease response",
-            cache::kept::Held::Token { .. } => "processing auth response",
-        };
-        debug!(target: cache::LOG, path, method, "{kind}");
-        let asked = Asked {
-            key,
-            path,
-            method,
-            token: exchange.caller.token(),
-            accessor,
-            asked_at: exchange.asked_at,
-        };
-        self.0.cache.keep(&asked, answer, found);
-        Outcome::Kept
-    }
-}
-
-/// Whether a call that was answered so may have done what it was for. What the cluster has no right, no place or no
-/// time for, it hasn't done.
-fn may_be_done(protocol: Protocol, answer: &Relayed) -> bool {
-    match protocol {
-        Protocol::Grpc => !matches!(
-            grpc::code_of(answer),
-            Code::PermissionDenied
-                | Code::Unauthenticated
-                | Code::InvalidArgument
-                | Code::Unimplemented
-                | Code::ResourceExhausted
-        ),
-        Protocol::Http => !matches!(answer.status.as_u16(), 403 | 404 | 405 | 413 | 429),
     }
 }

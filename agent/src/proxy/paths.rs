@@ -4,6 +4,7 @@ use serde_json::Value;
 use tenure_client::Secret;
 
 use crate::cache::Ends;
+use crate::limits::LOGGED_PATH_BYTES_MAX;
 
 /// Whether an answer from there may be kept, if it holds a lease or a token. Not what renews or looks up, nor what
 /// is given once.
@@ -91,14 +92,20 @@ pub fn logged(path: &str) -> String {
     };
     let of_tokens =
         path.starts_with("/v1/auth/token/") && !path.starts_with("/v1/auth/token/create");
-    let segments = path.split('/').enumerate().map(|(at, segment)| {
-        // What follows the verb there is a token.
-        match is_token(&segment) || of_tokens && at > 4 {
-            true => "…",
-            false => segment,
-        }
-    });
-    segments.collect::<Vec<_>>().join("/")
+    let segments = path
+        .split('/')
+        .take(LOGGED_PATH_BYTES_MAX)
+        .enumerate()
+        .map(|(at, segment)| {
+            // What follows the verb there is a token.
+            match is_token(&segment) || of_tokens && at > 4 {
+                true => "…",
+                false => segment,
+            }
+        });
+    let mut logged = segments.collect::<Vec<_>>().join("/");
+    logged.truncate(logged.floor_char_boundary(LOGGED_PATH_BYTES_MAX));
+    logged
 }
 
 #[cfg(test)]

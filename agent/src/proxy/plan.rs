@@ -1,6 +1,7 @@
 //! What is known of a request before it is sent.
 
 use bytes::Bytes;
+use http::Method;
 
 use crate::cache::Ends;
 
@@ -15,8 +16,8 @@ pub struct Plan {
     pub is_login: bool,
     /// What it ends.
     pub ends: Option<Ends>,
-    /// The logical path, where that of the request is another one: `/v1/…`.
-    pub path: Option<String>,
+    /// The verb and the path (`/v1/…`) that a call of gRPC would have over HTTP.
+    pub over_http: Option<(Method, String)>,
     /// Its answer tells the token that it is made with.
     pub tells_own_token: bool,
 }

@@ -11,6 +11,7 @@ use tenure_edge::telemetry::LogHandle;
 use tokio::sync::watch;
 
 use crate::config::{AgentConfig, Options};
+use crate::template::config::TemplateConfig;
 
 /// What a running agent takes over.
 pub(super) struct Reload {
@@ -19,6 +20,7 @@ pub(super) struct Reload {
     pub config: AgentConfig,
     pub logs: Arc<LogHandle>,
     pub clients: watch::Sender<Client>,
+    pub templates: watch::Sender<TemplateConfig>,
     /// When the files of the certificates by which the cluster is called were written.
     pub written: Vec<Option<SystemTime>>,
     /// Those of the listeners.
@@ -82,6 +84,7 @@ impl Reload {
         self.logs.set_level(new.log.level);
         self.config.log.level = new.log.level;
         self.config.cluster = new.cluster;
+        self.templates.send_replace(new.template);
         tracing::info!(target: "tenure_agent::agent", "the configuration was read again");
     }
 }
@@ -103,8 +106,9 @@ fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
             shown(&old.proxy) != shown(&new.proxy),
         ),
         (
-            "template, template_config, env_template, exec",
-            shown(&old.template) != shown(&new.template),
+            "env_template, exec",
+            shown(&old.template.variables) != shown(&new.template.variables)
+                || old.template.exec != new.template.exec,
         ),
     ]
     .into_iter()

@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tenure_core::hcl::{NodeKind, Scalar, number};
+use tenure_edge::config::defaults::SECOND;
 use tenure_edge::config::keys::{PATH, TEXT, Table, Takes, key, needed, no, none};
 use tenure_edge::config::{ConfigError, Section, Value, as_string};
 
-use crate::auth::config::WRAP_TTL;
-
+/// Wrapped answers wait for at most so long.
+pub(crate) const WRAP_TTL: Takes = Takes::Duration(SECOND, Duration::from_secs(32 * 86_400));
 /// Who may read the token where nobody says: the agent's user and its group, as in Vault.
 const MODE: u32 = 0o640;
 const MODE_MAX: i128 = 0o777;

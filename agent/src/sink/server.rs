@@ -10,8 +10,8 @@ use tokio::time::sleep;
 
 use super::config::SinkConfig;
 use super::{Issued, encrypted, file, wrap_info_text};
-use crate::auth::Backoff;
 use crate::limits::{SINK_RETRY_MS_MAX, SINK_RETRY_MS_MIN};
+use crate::wait::Backoff;
 
 /// The target of what is said of files.
 const FILE: &str = "tenure_agent::sink::file";

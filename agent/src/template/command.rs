@@ -1,11 +1,9 @@
-//! Runs the command of a template. What it writes may hold secrets: the log says only how it ended, and how much it
-//! wrote.
+//! Runs the command of a template. What it writes may hold secrets: the log says only how it ended.
 
 use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::{Child, Command as Process};
 
 /// What is run once a file has changed.
@@ -51,7 +49,9 @@ impl Command {
         let is_shell = self.words.first().is_some_and(|first| first == "sh");
         let at = if is_shell { 2 } else { 0 };
         let command = self.words.get(at).map_or("", String::as_str);
-        command.split_whitespace().next().unwrap_or_default()
+        let first = command.split_whitespace().next();
+        // So may variables that are set in front of it.
+        first.filter(|word| !word.contains('=')).unwrap_or("sh")
     }
 
     /// Runs it to its end.
@@ -65,23 +65,15 @@ impl Command {
         let mut process = Process::new(program);
         process.args(arguments).process_group(0).kill_on_drop(true);
         process.stdin(Stdio::null()).stdout(Stdio::null());
-        let mut child = process
-            .stderr(Stdio::piped())
+        // A pipe would be closed when the command ends, and kill the daemons that it has started.
+        process.stderr(Stdio::null());
+        let child = process
             .spawn()
             .map_err(|error| format!("doesn't start: {error}"))?;
-        let errors = child.stderr.take();
         let group = group_of(&child);
         let mut running = Running { child, group };
-        let ends = async {
-            // What it leaves in the background keeps standard error open: that isn't waited for.
-            let mut written = 0;
-            let status = tokio::select! {
-                () = count(errors, &mut written) => running.child.wait().await,
-                status = running.child.wait() => status,
-            };
-            (status, written)
-        };
-        let (status, written) = tokio::time::timeout(self.time, ends).await.map_err(|_| {
+        let ended = tokio::time::timeout(self.time, running.child.wait()).await;
+        let status = ended.map_err(|_| {
             format!(
                 "didn't end within {} s, and was killed",
                 self.time.as_secs()
@@ -92,20 +84,10 @@ impl Command {
         match status {
             Ok(status) if status.success() => Ok(()),
             Ok(status) => Err(format!(
-                "failed: {status}; its {written} bytes of errors, which may hold secrets, aren't logged"
+                "failed: {status}; what it wrote may hold secrets, and isn't logged"
             )),
             Err(error) => Err(format!("can't be waited for: {error}")),
         }
-    }
-}
-
-async fn count(from: Option<impl AsyncRead + Unpin>, written: &mut usize) {
-    let Some(mut from) = from else {
-        return;
-    };
-    let mut part = [0; 4096];
-    while let Ok(bytes @ 1..) = from.read(&mut part).await {
-        *written += bytes;
     }
 }
 
@@ -129,6 +111,7 @@ mod tests {
             "{failed}"
         );
         assert_eq!(shell("reload canary", long).name(), "reload");
+        assert_eq!(shell("KEY=canary reload", long).name(), "sh");
         // What stays in the background is no part of it.
         assert_eq!(shell("sleep 20 &", long).run().await, Ok(()));
     }

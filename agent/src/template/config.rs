@@ -155,15 +155,20 @@ impl TemplateConfig {
     /// Looks at what only all files together tell.
     ///
     /// # Errors
-    /// `env_template` needs `exec`.
+    /// `env_template` and `exec` need each other.
     pub fn check(&self) -> Result<(), ConfigError> {
-        match self.variables.is_empty() || self.exec.is_some() {
-            true => Ok(()),
-            false => Err(ConfigError::Missing {
-                key: "exec",
-                problem: "env_template needs a program that gets the variable",
-            }),
-        }
+        let (key, problem) = match (self.variables.is_empty(), &self.exec) {
+            (false, None) => (
+                "exec",
+                "env_template needs a program that gets the variable",
+            ),
+            (true, Some(_)) => (
+                "env_template",
+                "is needed: the program of exec starts when its variables are there",
+            ),
+            _ => return Ok(()),
+        };
+        Err(ConfigError::Missing { key, problem })
     }
 }
 
@@ -261,15 +266,18 @@ fn time_of(set: Option<Set<Duration>>) -> Duration {
     value(set).unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS))
 }
 
-/// A text is for a shell.
+/// A text is for a shell, unless it only names a program: an image may have no shell.
 fn words(value: &Value) -> Result<Vec<String>, String> {
     let words = match &value.kind {
         NodeKind::List(..) => texts(value)?,
         _ => vec![as_string(value)?],
     };
+    let is_of_path = |c: char| c.is_alphanumeric() || "/._-".contains(c);
     match words.as_slice() {
         [] => Err("is empty".to_owned()),
-        [one] => Ok(vec!["sh".to_owned(), "-c".to_owned(), one.clone()]),
+        [one] if !one.chars().all(is_of_path) => {
+            Ok(vec!["sh".to_owned(), "-c".to_owned(), one.clone()])
+        }
         _ => Ok(words),
     }
 }

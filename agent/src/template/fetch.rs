@@ -107,11 +107,7 @@ impl<U: Upstream> Fetcher<U> {
 
     async fn ask(&self, method: Method, path: &str, body: Option<Vec<u8>>) -> Result<Json, String> {
         let path = utf8_percent_encode(path, ESCAPED);
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("/v1/{path}"))
-            // What a listener may ask for, against requests that somebody else has caused.
-            .header("x-vault-request", "true");
+        let request = Request::builder().method(method).uri(format!("/v1/{path}"));
         let request = request.body(Bytes::from(body.unwrap_or_default()));
         let answer = self
             .upstream
@@ -241,9 +237,7 @@ fn secret(answer: &Json) -> Result<Fetched, String> {
         .and(data.get("ttl"))
         .and_then(Json::as_u64);
     let lasts = match (field("lease_id").as_str(), rotated) {
-        (Some(id), _) if !id.is_empty() && seconds > 0 => {
-            Lasts::Leased(Duration::from_secs(seconds))
-        }
+        (Some(id), _) if !id.is_empty() => Lasts::Leased(Duration::from_secs(seconds)),
         _ if of_login > 0 => Lasts::Leased(Duration::from_secs(of_login)),
         (_, Some(ttl)) => Lasts::Until(Duration::from_secs(ttl)),
         _ => Lasts::Open,
@@ -271,10 +265,13 @@ const WRAPPED: &[(&str, &str)] = &[
     ("WrappedAccessor", "wrapped_accessor"),
 ];
 
-/// The lease that a secret is on.
+/// What a secret ends with: the id of its lease, or the accessor of the token that it is.
 pub(super) fn lease_of(value: &Value) -> Option<&str> {
-    let lease = value.field("LeaseID").and_then(Value::as_str);
-    lease.filter(|lease| !lease.is_empty())
+    let accessor = value.field("Auth").and_then(|auth| auth.field("Accessor"));
+    let names = [value.field("LeaseID"), accessor].into_iter().flatten();
+    names
+        .filter_map(Value::as_str)
+        .find(|name| !name.is_empty())
 }
 
 /// Whether two answers say the same: what is another in each answer doesn't count.

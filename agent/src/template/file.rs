@@ -2,17 +2,18 @@
 //! the start.
 
 use std::ffi::OsString;
-use std::fs::{self, File, Metadata, OpenOptions, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use super::config::Destination;
+use crate::atomic_file;
 
 /// The mode of a new file, as Vault's agent has it.
 const MODE: u32 = 0o644;
 
-/// Writes the text, unless it stands there already. Gives whether it did.
+/// Writes the text, unless the file is as it shall be. Gives whether its text has changed.
 ///
 /// # Errors
 /// The system refuses it; then all is as it was.
@@ -22,7 +23,8 @@ pub(super) fn write(to: &Destination, text: &[u8]) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
-    if before.is_some() && fs::read(&to.path)? == text {
+    let is_same = before.is_some() && fs::read(&to.path)? == text;
+    if is_same && before.as_ref().is_some_and(|file| is_as_asked(file, to)) {
         return Ok(false);
     }
     if to.with_folder
@@ -31,34 +33,31 @@ pub(super) fn write(to: &Destination, text: &[u8]) -> io::Result<bool> {
     {
         fs::create_dir_all(folder)?;
     }
-    let aside = beside(&to.path, &format!(".{}.new", std::process::id()));
-    let written = fill(&aside, to, before.as_ref(), text).and_then(|()| {
-        if to.backup && before.is_some() {
-            keep(&to.path)?;
+    let mode = to.mode.or(before.as_ref().map(mode_of)).unwrap_or(MODE);
+    atomic_file::replace(&to.path, text, mode, |new| {
+        own(new, to, before.as_ref())?;
+        match to.backup && before.is_some() && !is_same {
+            true => keep(&to.path),
+            false => Ok(()),
         }
-        fs::rename(&aside, &to.path)
-    });
-    if written.is_err() {
-        // Nothing of it stays, if it is there at all.
-        let _ = fs::remove_file(&aside);
-    }
-    written.map(|()| true)
+    })?;
+    Ok(!is_same)
 }
 
-fn fill(aside: &Path, to: &Destination, before: Option<&Metadata>, text: &[u8]) -> io::Result<()> {
-    // Of an agent that was killed.
-    let _ = fs::remove_file(aside);
-    let mut options = OpenOptions::new();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(aside)?;
-    file.write_all(text)?;
-    own(&file, to, before)?;
-    let mode = to.mode.or(before.map(|before| before.mode() & 0o7777));
-    file.set_permissions(Permissions::from_mode(mode.unwrap_or(MODE)))?;
-    file.sync_all()
+fn mode_of(file: &Metadata) -> u32 {
+    file.mode() & 0o7777
+}
+
+/// Whether a file has the mode and the owner that its template asks for.
+fn is_as_asked(file: &Metadata, to: &Destination) -> bool {
+    let pairs = [
+        (to.mode, mode_of(file)),
+        (to.user, file.uid()),
+        (to.group, file.gid()),
+    ];
+    pairs
+        .iter()
+        .all(|(asked, found)| asked.is_none_or(|asked| asked == *found))
 }
 
 /// Only who was asked for has to be: an agent that isn't root can't give the old owner his file back.
@@ -88,6 +87,9 @@ fn beside(path: &Path, ending: &str) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     fn destination(path: PathBuf) -> Destination {
@@ -117,6 +119,10 @@ mod tests {
         to.mode = Some(0o440);
         assert!(write(&to, b"three").unwrap());
         assert_eq!(mode(&to.path), 0o440);
+        // Another mode counts for the same text, too.
+        to.mode = Some(0o400);
+        assert!(!write(&to, b"three").unwrap());
+        assert_eq!(mode(&to.path), 0o400);
         assert_eq!(fs::read(beside(&to.path, ".bak")).unwrap(), b"two");
         assert_eq!(fs::read(&to.path).unwrap(), b"three");
         assert_eq!(fs::read_dir(folder.path().join("a/b")).unwrap().count(), 2);

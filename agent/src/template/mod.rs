@@ -6,6 +6,7 @@ mod command;
 pub mod config;
 mod fetch;
 mod file;
+mod job;
 pub mod keys;
 pub mod language;
 mod run;

@@ -1,29 +1,30 @@
 //! Renders all templates, again and again: a template whose secrets have changed is rendered anew, its file written
 //! if the text is another one, and then its command is run.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use tenure_core::types::UnixMillis;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::child::{Variables, supervise};
 use super::command::Command;
-use super::config::{Body, Destination, TemplateConfig, Text};
+use super::config::TemplateConfig;
 use super::fetch::Upstream;
 use super::file;
-use super::language::{Pass, Program, Query};
-use super::store::{News, Store};
+use super::job::{Job, Target, jobs};
+use super::language::Pass;
+use super::store::{News, Store, backoff};
 use crate::limits::TEMPLATE_FAILURES_MAX;
 use crate::session::Sessions;
+use crate::wait::until;
 
 const LOG: &str = "tenure_agent::template::server";
 
@@ -41,10 +42,7 @@ pub enum Ended {
 /// Why templates end the agent.
 #[derive(Debug, thiserror::Error)]
 pub enum TemplateError {
-    /// A template can't be read.
-    #[error("{0}")]
-    Template(String),
-    /// `exit_on_retry_failure`.
+    /// A template can't be read, or has failed and `exit_on_retry_failure` is set.
     #[error("{0}")]
     Failed(String),
     /// The program of `exec`.
@@ -52,35 +50,12 @@ pub enum TemplateError {
     Exec(String),
 }
 
-/// Where the text of a template goes.
-enum Target {
-    File(Destination),
-    Variable(String),
-}
-
-struct Job {
-    name: String,
-    program: Arc<Program>,
-    sandbox: Option<std::path::PathBuf>,
-    target: Target,
-    command: Option<Command>,
-    wait: Option<(Duration, Duration)>,
-    fatal: bool,
-    asked: BTreeSet<Query>,
-    /// When it is rendered next, if something has changed.
-    due: Option<Instant>,
-    /// When the first change came that isn't written yet.
-    changed: Option<Instant>,
-    /// Whether there is a text.
-    done: bool,
-}
-
 type Running = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 
 struct Renderer<U> {
     jobs: Vec<Job>,
     store: Store<U>,
-    exits: bool,
+    configs: watch::Receiver<TemplateConfig>,
     waiting: VecDeque<Command>,
     running: Option<(Command, Running)>,
     variables: Variables,
@@ -89,19 +64,20 @@ struct Renderer<U> {
 }
 
 /// Renders templates until it is told to stop, or `once` until all are there. Leases that have ended come by their
-/// ids.
+/// ids, tokens by their accessors. Of each later configuration the files and the settings are taken over.
 ///
 /// # Errors
 /// A template can't be read, or something failed that ends the agent.
 pub async fn run<U: Upstream>(
-    config: TemplateConfig,
+    mut configs: watch::Receiver<TemplateConfig>,
     upstream: U,
     sessions: Sessions,
     ended: broadcast::Receiver<Arc<str>>,
     once: bool,
     stop: CancellationToken,
 ) -> Result<Ended, TemplateError> {
-    let jobs = jobs(&config)?;
+    let config = configs.borrow_and_update().clone();
+    let jobs = jobs(&config).map_err(TemplateError::Failed)?;
     let (sets, variables) = watch::channel(None);
     let ends = stop.child_token();
     let exec = config.exec.clone();
@@ -114,7 +90,7 @@ pub async fn run<U: Upstream>(
     };
     let mut renderer = Renderer {
         jobs,
-        exits: config.settings.exit_on_failure,
+        configs,
         store: Store::new(upstream, config.settings),
         waiting: VecDeque::new(),
         running: None,
@@ -140,49 +116,6 @@ pub async fn run<U: Upstream>(
     code.map(Ended::Exited).map_err(TemplateError::Exec)
 }
 
-fn jobs(config: &TemplateConfig) -> Result<Vec<Job>, TemplateError> {
-    let files = config.files.iter().map(|one| {
-        let target = Target::File(one.file.clone());
-        let mut job = job(&one.body, target, &one.file.path)?;
-        job.command = one.command.clone();
-        job.wait = one.wait;
-        Ok(job)
-    });
-    let variables = config.variables.iter().map(|(name, body)| {
-        let target = Target::Variable(name.clone());
-        job(body, target, Path::new(name))
-    });
-    files.chain(variables).collect()
-}
-
-fn job(body: &Body, target: Target, to: &Path) -> Result<Job, TemplateError> {
-    let (name, text) = match &body.text {
-        Text::Here(text) => ("(dynamic)".to_owned(), text.clone()),
-        Text::File(path) => {
-            let text = std::fs::read_to_string(path);
-            let name = path.display().to_string();
-            let text = text.map_err(|error| TemplateError::Template(format!("{name}: {error}")))?;
-            (name, text)
-        }
-    };
-    let program = Program::parse(&name, &text, &body.rules);
-    let program = program
-        .map_err(|problem| TemplateError::Template(format!("{problem} (for {})", to.display())))?;
-    Ok(Job {
-        name: format!("{name:?} => {:?}", to.display().to_string()),
-        program: Arc::new(program),
-        sandbox: body.rules.sandbox.clone(),
-        target,
-        command: None,
-        wait: None,
-        fatal: body.fatal,
-        asked: BTreeSet::new(),
-        due: Some(Instant::now()),
-        changed: None,
-        done: false,
-    })
-}
-
 impl<U: Upstream> Renderer<U> {
     async fn render(
         &mut self,
@@ -200,8 +133,8 @@ impl<U: Upstream> Renderer<U> {
                 }
             }
         }
-        sessions.mark_unchanged();
-        let (mut logins, mut leases) = (true, true);
+        let mut login = sessions.borrow_and_update().clone();
+        let mut leases = true;
         loop {
             self.render_due().await;
             self.start_command();
@@ -219,9 +152,10 @@ impl<U: Upstream> Renderer<U> {
                 () = stop.cancelled() => return Ok(Ended::Stopped),
                 news = self.store.news() => self.hear(news, once),
                 result = finished(&mut self.running) => self.finish_command(result, once),
-                login = sessions.changed(), if logins => {
-                    logins = login.is_ok();
-                    if sessions.borrow().is_some() {
+                Ok(()) = self.configs.changed() => self.reload(),
+                Ok(()) = sessions.changed() => {
+                    let old = std::mem::replace(&mut login, sessions.borrow().clone());
+                    if let Some(new) = &login && old.is_none_or(|old| !old.has_token_of(new)) {
                         self.store.refresh(Instant::now());
                     }
                 }
@@ -232,6 +166,27 @@ impl<U: Upstream> Renderer<U> {
                     Err(RecvError::Closed) => leases = false,
                 },
                 () = until(next) => {}
+            }
+        }
+    }
+
+    /// Takes over the files of another configuration. Secrets that are still asked for stay as they are, on their leases.
+    fn reload(&mut self) {
+        let mut config = self.configs.borrow().clone();
+        config.variables.clear();
+        match jobs(&config) {
+            Ok(files) => {
+                self.jobs.retain(Job::is_variable);
+                if files.is_empty() {
+                    // Nothing is rendered, after which that would be done.
+                    self.want_what_is_asked();
+                }
+                self.jobs.splice(0..0, files);
+                self.store.settings = config.settings;
+                tracing::info!(target: LOG, "the templates were read again");
+            }
+            Err(problem) => {
+                tracing::error!(target: LOG, "the old templates stay in force: {problem}")
             }
         }
     }
@@ -252,7 +207,10 @@ impl<U: Upstream> Renderer<U> {
             News::Failed(query, failures, problem) => {
                 tracing::warn!(target: LOG, "{query}: {problem} (attempt {failures})");
                 let fatal = |job: &Job| job.fatal && job.asked.contains(&query);
-                if self.exits && failures >= TEMPLATE_FAILURES_MAX && self.jobs.iter().any(fatal) {
+                if self.store.settings.exit_on_failure
+                    && failures >= TEMPLATE_FAILURES_MAX
+                    && self.jobs.iter().any(fatal)
+                {
                     let failure = format!("{query}: {problem}, after {failures} attempts");
                     self.failure = Some(failure);
                 } else if once && failures == 1 {
@@ -295,17 +253,22 @@ impl<U: Upstream> Renderer<U> {
             }
         }
         if any {
-            let wanted = self.jobs.iter().flat_map(|job| job.asked.iter().cloned());
-            self.store.want(&wanted.collect(), Instant::now());
+            self.want_what_is_asked();
         }
     }
 
+    fn want_what_is_asked(&mut self) {
+        let wanted = self.jobs.iter().flat_map(|job| job.asked.iter().cloned());
+        self.store.want(&wanted.collect(), Instant::now());
+    }
+
     fn fail(&mut self, at: usize, problem: &str) {
-        let Some(job) = self.jobs.get(at) else {
+        let Some(job) = self.jobs.get_mut(at) else {
             return;
         };
+        job.due = Some(Instant::now() + job.backoff.next());
         tracing::error!(target: LOG, "{}: {problem}", job.name);
-        if self.exits && job.fatal {
+        if self.store.settings.exit_on_failure && job.fatal {
             self.failure = Some(format!("{}: {problem}", job.name));
         }
     }
@@ -320,7 +283,7 @@ impl<U: Upstream> Renderer<U> {
                 let written = tokio::task::spawn_blocking(move || file::write(&to, &text)).await;
                 let written = written.map_err(|error| error.to_string())?;
                 let changed = written.map_err(|error| format!("can't be written: {error}"))?;
-                job.done = true;
+                (job.done, job.backoff) = (true, backoff());
                 if changed {
                     tracing::info!(target: LOG, "rendered {}", job.name);
                     let command = job.command.clone();
@@ -332,7 +295,7 @@ impl<U: Upstream> Renderer<U> {
                 if text.contains(&0) {
                     return Err("a variable can't hold a zero byte".to_owned());
                 }
-                job.done = true;
+                (job.done, job.backoff) = (true, backoff());
                 let text = OsString::from_vec(text);
                 let before = self.variables.insert(name.clone(), text.clone());
                 let all = self.jobs.iter().all(|job| job.done || !job.is_variable());
@@ -372,31 +335,9 @@ impl<U: Upstream> Renderer<U> {
     }
 }
 
-impl Job {
-    fn is_variable(&self) -> bool {
-        matches!(self.target, Target::Variable(_))
-    }
-
-    /// Is rendered now, or once nothing has changed for a while.
-    fn change(&mut self, now: Instant) {
-        let first = *self.changed.get_or_insert(now);
-        self.due = Some(match self.wait {
-            Some((min, max)) if self.done => (now + min).min(first + max),
-            _ => now,
-        });
-    }
-}
-
 async fn finished(running: &mut Option<(Command, Running)>) -> Result<(), String> {
     match running {
         Some((_, running)) => running.await,
-        None => std::future::pending().await,
-    }
-}
-
-async fn until(next: Option<Instant>) {
-    match next {
-        Some(next) => sleep_until(next).await,
         None => std::future::pending().await,
     }
 }

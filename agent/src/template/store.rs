@@ -1,7 +1,6 @@
 //! What templates have asked for: fetched once for all of them, and again in time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher as _, RandomState};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +15,7 @@ use super::language::{Known, Query};
 use crate::limits::{
     TEMPLATE_FILE_MS, TEMPLATE_LEASE_MS_MIN, TEMPLATE_RETRY_MS, TEMPLATE_RETRY_MS_MAX,
 };
+use crate::wait::{Backoff, part};
 
 type Fetching = Pin<Box<dyn Future<Output = (Query, Result<Fetched, String>)> + Send>>;
 
@@ -36,11 +36,20 @@ struct Entry {
     /// When it was fetched last.
     fetched: Option<Instant>,
     failures: u32,
+    backoff: Backoff,
+    meanwhile: Meanwhile,
+}
+
+/// What has happened since a fetch began: its answer may be out of date when it comes.
+#[derive(Default)]
+struct Meanwhile {
+    refreshed: bool,
+    ended: Vec<Arc<str>>,
 }
 
 pub(super) struct Store<U> {
     fetcher: Fetcher<U>,
-    settings: Settings,
+    pub settings: Settings,
     entries: BTreeMap<Query, Entry>,
     known: Arc<Known>,
     running: FuturesUnordered<Fetching>,
@@ -77,6 +86,8 @@ impl<U: Upstream> Store<U> {
                     due: Some(now),
                     fetched: None,
                     failures: 0,
+                    backoff: backoff(),
+                    meanwhile: Meanwhile::default(),
                 };
                 self.entries.insert(query.clone(), entry);
             }
@@ -90,7 +101,9 @@ impl<U: Upstream> Store<U> {
                 .known
                 .get(query)
                 .is_some_and(|value| lease_of(value).is_some());
-            if entry.due.is_some() && (leased || entry.failures > 0) {
+            if entry.due.is_none() {
+                entry.meanwhile.refreshed = true;
+            } else if leased || entry.failures > 0 {
                 entry.due = Some(now);
             }
         }
@@ -98,10 +111,12 @@ impl<U: Upstream> Store<U> {
 
     /// Fetches soon what was on a lease that has ended; but a moment after the last time, so that leases which end
     /// as soon as they are made don't make a new user of a database each few milliseconds.
-    pub fn lease_ended(&mut self, lease: &str, now: Instant) {
+    pub fn lease_ended(&mut self, lease: &Arc<str>, now: Instant) {
         for (query, entry) in &mut self.entries {
             let known = self.known.get(query).and_then(lease_of);
-            if known == Some(lease) && entry.due.is_some() {
+            if entry.due.is_none() {
+                entry.meanwhile.ended.push(Arc::clone(lease));
+            } else if known == Some(lease) {
                 let pause = Duration::from_millis(TEMPLATE_LEASE_MS_MIN);
                 let earliest = entry.fetched.and_then(|fetched| fetched.checked_add(pause));
                 entry.due = Some(earliest.map_or(now, |earliest| earliest.max(now)));
@@ -138,18 +153,25 @@ impl<U: Upstream> Store<U> {
         let Some(entry) = self.entries.get_mut(&query) else {
             return News::Same;
         };
+        let meanwhile = std::mem::take(&mut entry.meanwhile);
         match fetched {
             Ok(Fetched { value, lasts }) => {
                 let now = Instant::now();
-                entry.failures = 0;
+                (entry.failures, entry.backoff) = (0, backoff());
                 entry.fetched = Some(now);
-                entry.due = Some(now + wait(lasts, &self.settings));
+                let is_in_doubt = lease_of(&value).is_some_and(|lease| {
+                    meanwhile.refreshed || meanwhile.ended.iter().any(|ended| **ended == *lease)
+                });
+                entry.due = Some(match is_in_doubt {
+                    true => now + Duration::from_millis(TEMPLATE_LEASE_MS_MIN),
+                    false => now + wait(lasts, &self.settings),
+                });
                 self.keep(query, value)
             }
             Err(problem) => {
                 entry.failures = entry.failures.saturating_add(1);
                 let failures = entry.failures;
-                entry.due = Some(Instant::now() + backoff(failures));
+                entry.due = Some(Instant::now() + entry.backoff.next());
                 News::Failed(query, failures, problem)
             }
         }
@@ -170,9 +192,10 @@ impl<U: Upstream> Store<U> {
 
 /// How long an answer is good. Agents that began together don't ask together.
 fn wait(lasts: Lasts, settings: &Settings) -> Duration {
+    let about = |time: Duration| time - part(time / 10);
     let wait = match lasts {
-        Lasts::Open => settings.interval.mul_f64(0.9 + 0.1 * chance()),
-        Lasts::Leased(time) => time.mul_f64(settings.threshold * (0.9 + 0.1 * chance())),
+        Lasts::Open => about(settings.interval),
+        Lasts::Leased(time) => about(time.mul_f64(settings.threshold)),
         // The server needs a moment to make the next one.
         Lasts::Until(time) => time + Duration::from_secs(1),
         Lasts::File => Duration::from_millis(TEMPLATE_FILE_MS),
@@ -180,17 +203,12 @@ fn wait(lasts: Lasts, settings: &Settings) -> Duration {
     wait.max(Duration::from_secs(1))
 }
 
-/// The wait after so many failures: doubling, with a random half.
-fn backoff(failures: u32) -> Duration {
-    let doubled = TEMPLATE_RETRY_MS << failures.saturating_sub(1).min(16);
-    let whole = Duration::from_millis(doubled.min(TEMPLATE_RETRY_MS_MAX));
-    whole.mul_f64(0.5 + 0.5 * chance())
-}
-
-/// Between 0 and 1. A fresh `RandomState` is seeded at random: enough for jitter.
-fn chance() -> f64 {
-    let drawn = RandomState::new().hash_one(0);
-    f64::from(u32::try_from(drawn >> 32).unwrap_or_default()) / f64::from(u32::MAX)
+/// The waits between attempts to read a secret, or to write a file.
+pub(super) fn backoff() -> Backoff {
+    Backoff::new(
+        Duration::from_millis(TEMPLATE_RETRY_MS),
+        Duration::from_millis(TEMPLATE_RETRY_MS_MAX),
+    )
 }
 
 #[cfg(test)]
@@ -205,8 +223,6 @@ mod tests {
             assert!((270.0..=300.0).contains(&seconds(Lasts::Open)));
             let leased = seconds(Lasts::Leased(Duration::from_secs(1_000)));
             assert!((810.0..=900.0).contains(&leased), "{leased}");
-            assert!((0.125..=0.25).contains(&backoff(1).as_secs_f64()));
-            assert!((30.0..=60.0).contains(&backoff(40).as_secs_f64()));
         }
         assert_eq!(seconds(Lasts::Until(Duration::from_secs(30))), 31.0);
         assert_eq!(seconds(Lasts::Leased(Duration::ZERO)), 1.0);

@@ -15,7 +15,9 @@ use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::config::TemplateConfig;
+use super::config::{Settings, TemplateConfig};
+use super::language::Query;
+use super::store::Store;
 use super::{Ended, TemplateError, Upstream, run};
 use crate::session::Session;
 
@@ -108,7 +110,15 @@ impl Agent {
         let (upstream, stopped) = (fake.clone(), stop.clone());
         let task = tokio::spawn(async move {
             let _session = session;
-            run(config, upstream, sessions, ended, once, stopped).await
+            run(
+                watch::channel(config).1,
+                upstream,
+                sessions,
+                ended,
+                once,
+                stopped,
+            )
+            .await
         });
         let fake = fake.clone();
         Self {
@@ -220,6 +230,36 @@ fn value_of(path: &str, more: &str) -> String {
     format!("template {{\n contents = \"{contents}\"\n destination = \"@/file\"\n {more}\n}}\n")
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_lease_that_ends_before_its_answer_is_read_is_asked_for_again() {
+    let fake = Fake::default();
+    fake.lease("one", 3_600);
+    for (ended, is_soon) in [("one", true), ("another", false)] {
+        let (mut store, now) = (
+            Store::new(fake.clone(), Settings::default()),
+            tokio::time::Instant::now(),
+        );
+        store.want(&[Query::Read("database/creds/app".into())].into(), now);
+        store.start(now);
+        store.lease_ended(&ended.into(), now);
+        store.news().await;
+        let wait = store.start(now).unwrap() - now;
+        assert_eq!(wait.as_secs() < 5, is_soon, "{ended}: {wait:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_that_could_not_be_written_is_tried_again() {
+    let fake = Fake::default();
+    fake.kv("secret/data/a", "one");
+    let blocked = value_of("secret/data/a", "create_dest_dirs = false").replace("@/", "@/late/");
+    let agent = Agent::start(&fake, false, &(blocked + &value_of("secret/data/a", "")));
+    // Files are written in order, so the first one has failed by now.
+    agent.becomes("file", "one").await;
+    std::fs::create_dir(agent.folder.path().join("late")).unwrap();
+    agent.becomes("late/file", "one").await;
+}
+
 #[tokio::test]
 async fn an_agent_may_end_once_all_is_written() {
     let fake = Fake::default();
@@ -329,6 +369,7 @@ fn stanzas_say_what_is_wrong_with_them() {
             "exec { command = [\"a\"]\n restart_stop_signal = \"SIGNOPE\" }".to_owned(),
             "is no signal",
         ),
+        ("exec { command = [\"a\"] }".to_owned(), "env_template"),
         (
             "template_config { lease_renewal_threshold = 2 }".to_owned(),
             "between 0 and 1",

@@ -87,6 +87,18 @@ impl LogHandle {
     }
 }
 
+/// Makes standard error the log of the whole process, its panics included.
+///
+/// # Errors
+/// The thread that writes it can't be started.
+pub fn install_logs(config: LogConfig, metrics: &Metrics) -> io::Result<LogHandle> {
+    let (subscriber, logs) = start_logs(config, LogTarget::Stderr, metrics)?;
+    // Whoever comes second in one process keeps the first one's log.
+    let _ = tracing::subscriber::set_global_default(subscriber);
+    install_panic_hook();
+    Ok(logs)
+}
+
 /// Makes the subscriber and its writing thread. The caller installs it:
 /// `tracing::subscriber::set_global_default(subscriber)`.
 pub fn start_logs(
@@ -245,7 +257,7 @@ impl Drop for Line {
 
 /// Sends panics to the log instead of standard error. A formatted message is left out: it may show
 /// a value; a literal can't.
-pub fn install_panic_hook() {
+fn install_panic_hook() {
     static ONCE: Mutex<bool> = Mutex::new(false);
     let mut done = ONCE.lock().unwrap_or_else(PoisonError::into_inner);
     if std::mem::replace(&mut *done, true) {

@@ -8,7 +8,7 @@ mod repeats;
 mod scrape;
 mod summary;
 
-pub use logs::{LogHandle, LogTarget, install_panic_hook, start_logs};
+pub use logs::{LogHandle, LogTarget, install_logs, start_logs};
 pub use metrics::{ConnectionGuard, InflightGuard, ListenerMetrics, MethodName, Metrics, Shed};
 pub use scrape::{MetricsListener, OPEN_METRICS, serve_metrics};
 pub use summary::summary;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tenure_agent::lifetimes::{Change, GivenLife, Kept, Lifetimes};
+use tenure_agent::lifetimes::{GivenLife, Lifetimes};
 use tenure_client::proto::CreateTokenRequest;
-use tenure_client::{Client, Secret};
+use tenure_client::{Client, Renewable, RenewalEvent, Secret};
 use tenure_tests::server_cluster::{Outcome, SOON, in_parallel, until};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
@@ -49,12 +49,12 @@ async fn keep_one(
 }
 
 /// Waits until this has ended, and says how long that took.
-async fn ended(lifetimes: &Lifetimes, wanted: &Kept) -> Outcome<Duration> {
+async fn ended(lifetimes: &Lifetimes, wanted: &Renewable) -> Outcome<Duration> {
     let began = Instant::now();
     let reading = async {
         loop {
             let (kept, change) = lifetimes.next().await;
-            if matches!(change, Change::Ended { .. }) && kept == *wanted {
+            if matches!(change, RenewalEvent::Gone { .. }) && kept == *wanted {
                 return;
             }
         }
@@ -87,12 +87,12 @@ fn what_ends_anywhere_is_told() {
         for (index, (token, accessor, lease)) in kept.iter().enumerate().take(5).rev() {
             let through = cluster.root_at(index % 3)?;
             through.revoke_lease(lease).await.map_err(text)?;
-            let took = ended(&lifetimes, &Kept::Lease(lease.clone())).await?;
+            let took = ended(&lifetimes, &Renewable::Lease(lease.clone())).await?;
             ensure(took < first_renewal, || {
                 format!("lease {index}: told after {took:?}")
             })?;
             through.revoke_token(token).await.map_err(text)?;
-            let took = ended(&lifetimes, &Kept::Token(accessor.clone())).await?;
+            let took = ended(&lifetimes, &Renewable::NamedToken(accessor.clone())).await?;
             ensure(took < first_renewal, || {
                 format!("token {index}: told after {took:?}")
             })?;
@@ -122,7 +122,7 @@ fn ten_thousand_live_over_a_failover() {
             tokio::spawn(async move {
                 loop {
                     let (kept, change) = lifetimes.next().await;
-                    if let Change::Ended { reason } = change {
+                    if let RenewalEvent::Gone { reason } = change {
                         return format!("{kept:?} has ended: {reason}");
                     }
                 }

@@ -11,7 +11,7 @@ use tenure_outbound::aws::{AwsKeys, keys::KeyFinder, login};
 use tokio::time::sleep;
 
 use super::{Proof, ROLE, text};
-use crate::auth::part;
+use crate::wait::part;
 
 /// How often it is looked for other keys, as in Vault.
 const POLL: Duration = Duration::from_secs(60);

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use tenure_client::{Relayed, Secret};
@@ -49,7 +51,7 @@ impl Bench {
             path: name.into(),
             method: "GET".into(),
             end,
-            fresh_until: end,
+            fresh_until: end - Duration::from_secs(6),
         };
         let key = self.key(name);
         names(self.store.insert(key, entry))
@@ -124,9 +126,14 @@ fn what_is_over_is_not_found_and_a_renewal_counts() {
     let key = bench.store.at_lease("lease").unwrap();
     bench
         .store
-        .renewed(&key, Duration::from_secs(60), bench.now);
+        .renewed(&key, bench.now + Duration::from_secs(60));
     assert!(bench.has("lease"));
     // Nobody is given what lives for another second alone.
     bench.now = start + Duration::from_secs(120);
+    assert!(!bench.has("lease"));
+    // Nor if that is all that the last renewal gives.
+    bench
+        .store
+        .renewed(&key, bench.now + Duration::from_secs(1));
     assert!(!bench.has("lease"));
 }

@@ -1,8 +1,10 @@
-//! Waits between logins that fail: each twice as long as the one before, and never quite the same, so that
+//! Waits between attempts that fail. Each is twice as long as the one before, and never quite the same, so that
 //! agents that were refused together don't come back together.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
 
 /// The waits after failures in a row.
 #[derive(Clone, Debug)]
@@ -30,6 +32,14 @@ pub(crate) fn part(most: Duration) -> Duration {
     let chance = RandomState::new().build_hasher().finish();
     let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(chance % nanos.max(1))
+}
+
+/// Waits until this time, or for ever if there is none.
+pub(crate) async fn until(at: Option<impl Into<Instant>>) {
+    match at {
+        Some(at) => sleep_until(at.into()).await,
+        None => std::future::pending().await,
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,58 @@
+//! Finds out that somebody has ended the agent's own token. A server that doesn't answer never counts as that.
+
+use std::future::pending;
+use std::time::Duration;
+
+use tenure_client::proto::{WatchRequest, lease_event::Subject};
+use tenure_client::{Client, INVALID_TOKEN};
+use tokio::time::sleep;
+
+use crate::limits::{END_LOOK_MS, END_WATCH_RETRY_MS};
+use crate::wait::part;
+
+/// Comes when somebody has ended the token: over a stream that the server closes then, or on which it says so.
+/// Without the right to watch, it is looked for now and then.
+pub(super) async fn ended(client: &Client, accessor: &str) {
+    if accessor.is_empty() {
+        return pending().await;
+    }
+    let mut watch = client.watch(WatchRequest {
+        accessor: accessor.to_owned(),
+        ..WatchRequest::default()
+    });
+    let is_own = |subject: &Option<Subject>| matches!(subject, Some(Subject::TokenAccessor(of)) if of == accessor);
+    loop {
+        match watch.next().await {
+            Ok(news) if news.events.iter().any(|event| is_own(&event.subject)) => return,
+            Ok(_) => {}
+            Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
+            Err(error) if error.is_transient() => {
+                let wait = Duration::from_millis(END_WATCH_RETRY_MS);
+                sleep(wait + part(wait)).await;
+            }
+            Err(error) if error.is_compacted() => {
+                watch = client.watch(WatchRequest {
+                    accessor: accessor.to_owned(),
+                    ..WatchRequest::default()
+                });
+            }
+            Err(error) => {
+                tracing::debug!(%error, "the token's end can't be watched: it is looked for now and then");
+                return look(client).await;
+            }
+        }
+    }
+}
+
+async fn look(client: &Client) {
+    let every = Duration::from_millis(END_LOOK_MS);
+    loop {
+        sleep(every - part(every / 4)).await;
+        match client.lookup_self().await {
+            // Each look would cost a use.
+            Ok(found) if found.num_uses.is_some() => return pending().await,
+            Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
+            Ok(_) | Err(_) => {}
+        }
+    }
+}
