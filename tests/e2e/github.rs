@@ -25,14 +25,14 @@ const QUESTIONS: u64 = 4;
 const CLIENTS: usize = 12;
 
 /// Knows the tokens `ghp_<name>` of those who are in the organisation acme, and in its team `orders`.
-struct GitHub {
+pub struct GitHub {
     stub: HttpsStub,
     members: Arc<Mutex<BTreeSet<String>>>,
     asked: Arc<AtomicU64>,
 }
 
 impl GitHub {
-    async fn start(
+    pub async fn start(
         cluster: &ServerCluster,
         scenario: &Scenario,
         members: &[&str],
@@ -59,7 +59,7 @@ impl GitHub {
         format!("https://{}/api/v3/", self.stub.address)
     }
 
-    fn config(&self, authority: &Authority) -> String {
+    pub fn config(&self, authority: &Authority) -> String {
         let config = json!({
             "organization": "acme",
             "organization_id": ID,
@@ -130,7 +130,7 @@ fn answer(head: &str, members: &BTreeSet<String>) -> (&'static str, Value) {
     }
 }
 
-async fn enable(admin: &mut Http, config: &str) -> Outcome<()> {
+pub async fn enable(admin: &mut Http, config: &str) -> Outcome<()> {
     for (path, body) in [
         ("sys/auth/github", r#"{"type":"github"}"#),
         (CONFIG, config),

@@ -34,7 +34,7 @@ pub use cluster::{Cluster, ClusterOptions, Node};
 pub use control::{CallError, Control, Status};
 pub use ledger::Ledger;
 pub use load::Load;
-pub use process::Process;
+pub use process::{Process, installed};
 pub use random::Random;
 pub use scenario::{Scenario, scale};
 pub use wait::{eventually, try_eventually};

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::process::Process;
 use crate::server_cluster::Outcome;
-use crate::{ports, try_eventually};
+use crate::{installed, ports, try_eventually};
 
 const BOUND: Duration = Duration::from_secs(60);
 
@@ -72,22 +72,11 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-/// A program beside moto.
-fn program(name: &str) -> Outcome<PathBuf> {
-    let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/moto");
-    let found = Command::new(tool).arg(name).output().map_err(text)?;
-    let path = String::from_utf8_lossy(&found.stdout).trim().to_owned();
-    match found.status.success() {
-        true => Ok(path.into()),
-        false => Err(String::from_utf8_lossy(&found.stderr).into_owned()),
-    }
-}
-
 impl Moto {
     /// Starts a new one.
     pub fn start(logs: &Path) -> Outcome<Self> {
         let address = ports::free_address();
-        let mut command = Command::new(program("moto_server")?);
+        let mut command = Command::new(installed("moto", &["moto_server"])?);
         command.args([
             "-H",
             &address.ip().to_string(),
@@ -102,7 +91,7 @@ impl Moto {
             role: String::new(),
             policy: String::new(),
             kms_key: String::new(),
-            python: program("python")?,
+            python: installed("moto", &["python"])?,
         };
         try_eventually(BOUND, || {
             std::net::TcpStream::connect(address)
@@ -153,6 +142,23 @@ r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content
             true => Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned()),
             false => Err(String::from_utf8_lossy(&said.stderr).into_owned()),
         }
+    }
+
+    /// A temporary key of the role, such as a machine has.
+    pub fn assume_role(&self) -> Outcome<AwsKey> {
+        let script = format!(
+            "key = client('sts').assume_role(RoleArn='{}', RoleSessionName='machine')['Credentials']
+print(key['AccessKeyId'], key['SecretAccessKey'], key['SessionToken'])",
+            self.role
+        );
+        let said = self.run(&self.admin, &script)?;
+        let mut words = said.split(' ').map(str::to_owned);
+        let mut word = || words.next().ok_or("that is no key");
+        Ok(AwsKey {
+            id: word()?,
+            secret: word()?,
+            token: word()?,
+        })
     }
 
     /// Whether a key works now, and has the rights of a reader and no others.

@@ -185,3 +185,17 @@ pub fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
     }
     Ok(())
 }
+
+/// The path of a program that a script in `.ci` installs.
+pub fn installed(script: &str, arguments: &[&str]) -> Result<PathBuf, String> {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../.ci")
+        .join(script);
+    let found = Command::new(script).args(arguments).output();
+    let found = found.map_err(|error| error.to_string())?;
+    let path = String::from_utf8_lossy(&found.stdout).trim().to_owned();
+    match found.status.success() {
+        true => Ok(path.into()),
+        false => Err(String::from_utf8_lossy(&found.stderr).into_owned()),
+    }
+}

@@ -3,10 +3,11 @@
 use serde_json::json;
 use tenure_client::Secret;
 use tenure_tests::Scenario;
-use tenure_tests::moto::Moto;
+use tenure_tests::moto::{AwsKey, Moto};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
 use super::{Agent, content_but};
+use crate::github::{self, GitHub};
 use crate::http_client::Http;
 use crate::kubernetes::{Api, token_of};
 use crate::{ensure, run, text, three};
@@ -154,6 +155,8 @@ fn an_agent_logs_in_by_each_method() {
                 .await?
                 .must_be(204)?;
         }
+        let hub = GitHub::start(&cluster, scenario, &["ann"]).await?;
+        github::enable(&mut http, &hub.config(&cluster.authority)).await?;
         let own = http
             .ask("POST", "auth/token/create", r#"{"ttl": "1h"}"#)
             .await?;
@@ -161,6 +164,7 @@ fn an_agent_logs_in_by_each_method() {
         for (name, content) in [
             ("password", "pAssw0rd\n".to_owned()),
             ("jwt", token_of("shop", "orders")),
+            ("personal", "ghp_ann".to_owned()),
             ("own", own),
         ] {
             std::fs::write(folder.join(name), content).map_err(text)?;
@@ -175,6 +179,11 @@ fn an_agent_logs_in_by_each_method() {
                 "kubernetes",
                 r#"method { type = "kubernetes" mount_path = "auth/k8s" config = { role = "shop" token_path = "jwt" } }"#,
                 "auth/k8s/login",
+            ),
+            (
+                "github",
+                r#"method "github" { config = { token_file_path = "personal" } }"#,
+                "auth/github/login",
             ),
             (
                 "token-file",
@@ -219,51 +228,53 @@ fn an_agent_logs_in_by_keys_of_aws() {
         });
         let role = json!({
             "auth_type": "iam",
-            "bound_iam_principal_arn": "arn:aws:iam::123456789012:user/admin",
+            "bound_iam_principal_arn": ["arn:aws:iam::123456789012:user/admin", &moto.role],
             "policies": "default",
         });
         for (path, data, status) in [
             ("sys/auth/aws", json!({"type": "aws"}), 204),
-            ("auth/aws/config/client", client, 200),
+            ("auth/aws/config/client", client, 204),
             ("auth/aws/role/app-role", role, 204),
         ] {
             http.ask("POST", path, &data.to_string())
                 .await?
                 .must_be(status)?;
         }
-        // As the tutorial has it, with what the server wants signed.
         let config = r#"
-exit_after_auth = false
-pid_file = "./pidfile"
-
 auto_auth {
-   method "aws" {
-       mount_path = "auth/aws"
-       config = {
-           type = "iam"
-           role = "app-role"
-           header_value = "vault.example.com"
-       }
-   }
-
-   sink "file" {
-       config = {
-           path = "vault-token-via-agent"
-       }
-   }
+  enable_reauth_on_new_credentials = true
+  method "aws" {
+    config = {
+      type                     = "iam"
+      role                     = "app-role"
+      header_value             = "vault.example.com"
+      credential_poll_interval = "1s"
+    }
+  }
+  sink "file" { config = { path = "token" } }
 }
 "#;
+        let (keys, sink) = (
+            scenario.dir().join("credentials"),
+            scenario.dir().join("token"),
+        );
+        let give = |AwsKey { id, secret, token }: &AwsKey| {
+            let lines = format!(
+                "aws_access_key_id={id}\naws_secret_access_key={secret}\naws_session_token={token}"
+            );
+            std::fs::write(&keys, format!("[default]\n{lines}\n")).map_err(text)
+        };
+        give(&moto.admin)?;
         let agent = Agent::start_with(scenario, &cluster, "aws", config, |command| {
-            command.env("AWS_ACCESS_KEY_ID", &moto.admin.id);
-            command.env("AWS_SECRET_ACCESS_KEY", &moto.admin.secret);
+            command.env("AWS_SHARED_CREDENTIALS_FILE", &keys);
         })?;
-        let token = content_but(&scenario.dir().join("vault-token-via-agent"), "").await?;
-        let found = cluster.client()?.lookup_token(&Secret::new(token)).await;
+        let first = content_but(&sink, "").await?;
+        // Other keys bring another login, long before the token ends.
+        give(&moto.assume_role()?)?;
+        let second = content_but(&sink, &first).await?;
+        let found = cluster.client()?.lookup_token(&Secret::new(second)).await;
         let found = found.map_err(text)?;
         ensure(found.path == "auth/aws/login", || format!("{found:?}"))?;
-        agent
-            .has_said("sink.file: token written: path=vault-token-via-agent", 1)
-            .await?;
         agent.stop()
     });
 }

@@ -1,12 +1,13 @@
 //! What services get through an agent: answers that are kept as long as they are good.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tenure_client::{Client, Secret, proto};
-use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
+use tenure_tests::{Scenario, ports};
 
 use super::auth::{APPROLE, with_role};
 use super::{Agent, content_but};
@@ -17,29 +18,28 @@ const PROXY: &str = r#"
 cache { use_auto_auth_token = true }
 listener "unix" { address = "agent.sock" }
 listener "tcp" {
-  address = "127.0.0.1:PORT"
+  address = "ADDRESS"
   require_request_header = true
 }
 "#;
 
 /// An agent that has logged in.
-struct Bench {
-    cluster: ServerCluster,
-    agent: Agent,
-    token: String,
+pub(super) struct Bench {
+    pub cluster: ServerCluster,
+    pub agent: Agent,
+    pub token: String,
     socket: PathBuf,
     guarded: SocketAddr,
 }
 
 impl Bench {
-    async fn new(scenario: &Scenario) -> Outcome<Self> {
+    pub async fn new(scenario: &Scenario) -> Outcome<Self> {
         let cluster = three(scenario).await?;
         let folder = scenario.dir();
         let role = json!({"token_ttl": "1h", "token_policies": "default,service"});
         with_role(&cluster, folder, role).await?;
-        let guarded = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
-        let guarded = guarded.map_err(text)?;
-        let proxy = PROXY.replace("PORT", &guarded.port().to_string());
+        let guarded = ports::free_address();
+        let proxy = PROXY.replace("ADDRESS", &guarded.to_string());
         let agent = Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{proxy}"))?;
         let token = content_but(&folder.join("token"), "").await?;
         Ok(Self {
@@ -51,13 +51,13 @@ impl Bench {
         })
     }
 
-    async fn http(&self, token: &str) -> Outcome<Http> {
+    pub async fn http(&self, token: &str) -> Outcome<Http> {
         Http::at_file(&self.socket, token).await
     }
 }
 
 /// Fails unless an answer came from there, and gives its JSON.
-fn from(cache: &str, answer: Answer) -> Outcome<Value> {
+pub(super) fn from(cache: &str, answer: Answer) -> Outcome<Value> {
     let answer = answer.must_be(200)?;
     let wanted = format!("x-cache: {}", cache.to_lowercase());
     ensure(answer.head.contains(&wanted), || format!("{answer:?}"))?;
@@ -91,7 +91,7 @@ fn what_is_on_a_lease_is_asked_for_once() {
                 .await?
                 .must_be(200)
         });
-        for answer in futures_join(asked).await {
+        for answer in join_all(asked).await {
             answer?;
         }
         let client = bench.cluster.client()?;
@@ -174,26 +174,6 @@ fn what_is_on_a_lease_is_asked_for_once() {
         }
         bench.agent.stop()
     });
-}
-
-async fn futures_join<T>(calls: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
-    let mut calls: Vec<_> = calls.map(Box::pin).collect();
-    let mut done: Vec<Option<T>> = calls.iter().map(|_| None).collect();
-    std::future::poll_fn(|cx| {
-        for (call, done) in calls.iter_mut().zip(&mut done) {
-            if done.is_none()
-                && let std::task::Poll::Ready(answer) = call.as_mut().poll(cx)
-            {
-                *done = Some(answer);
-            }
-        }
-        match done.iter().all(Option::is_some) {
-            true => std::task::Poll::Ready(()),
-            false => std::task::Poll::Pending,
-        }
-    })
-    .await;
-    done.into_iter().flatten().collect()
 }
 
 #[test]

@@ -4,7 +4,9 @@ mod auth;
 mod cache;
 mod inject;
 mod page;
+mod renewal;
 mod template;
+mod tutorial;
 
 use std::path::Path;
 use std::process::{Command, ExitStatus};

@@ -5,13 +5,14 @@ use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
 
 use super::auth::{APPROLE, with_role};
-use super::{Agent, content_but};
+use super::{Agent, cluster_stanza, content_but};
 use crate::http_client::Http;
 use crate::{ensure, run, text, three};
 
 const POLICY: &str = r#"
 path "kv/*" { capabilities = ["read", "list"] }
 path "sys/leases/grant/*" { capabilities = ["update"] }
+path "auth/token/create" { capabilities = ["update"] }
 path "sys/leases/revoke" { capabilities = ["update"] }
 "#;
 
@@ -137,5 +138,72 @@ fn an_init_container_ends_once_all_is_written() {
             ensure(path.exists(), || format!("{file} isn't there"))?;
         }
         Ok(())
+    });
+}
+
+const ENDING: &str = r#"
+template {
+  contents    = "{{ with secret \"auth/token/create\" \"ttl=1h\" }}{{ .Auth.ClientToken }}{{ end }}"
+  destination = "child"
+}
+template {
+  contents    = "{{ with secret \"sys/leases/grant/app\" \"ttl=1h\" \"renewable=false\" }}{{ .LeaseID }}{{ end }}"
+  destination = "fixed"
+}
+"#;
+
+#[test]
+fn no_file_keeps_what_was_revoked_elsewhere() {
+    run("agent::template::no_file_keeps", async |scenario| {
+        let (cluster, mut http) = with_secret(scenario).await?;
+        let agent = Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{ENDING}"))?;
+        for (file, path, field) in [
+            ("child", "auth/token/revoke", "token"),
+            ("fixed", "sys/leases/revoke", "lease_id"),
+        ] {
+            let file = scenario.dir().join(file);
+            let old = content_but(&file, "").await?;
+            http.ask("POST", path, &json!({ field: old }).to_string())
+                .await?
+                .must_be(204)?;
+            content_but(&file, &old).await?;
+        }
+        agent.stop()
+    });
+}
+
+#[test]
+fn sighup_brings_other_templates_and_keeps_their_leases() {
+    run("agent::template::sighup", async |scenario| {
+        let (cluster, mut http) = with_secret(scenario).await?;
+        let folder = scenario.dir();
+        let mut agent = Agent::start(scenario, &cluster, "agent", APPROLE)?;
+        content_but(&folder.join("token"), "").await?;
+        let stanzas = cluster_stanza(&cluster, folder)?
+            + APPROLE
+            + "template { source = \"source\"\n destination = \"file\" }";
+        std::fs::write(folder.join("agent.hcl"), stanzas).map_err(text)?;
+        let mut reload = |shown: &str| {
+            let source =
+                r#"{{ with secret "sys/leases/grant/app" "renewable=false" }}SHOWN{{ end }}"#;
+            std::fs::write(folder.join("source"), source.replace("SHOWN", shown)).map_err(text)?;
+            agent.process().hang_up();
+            Ok::<_, String>(())
+        };
+        let file = folder.join("file");
+        reload("{{ .LeaseID }}")?;
+        let lease = content_but(&file, "").await?;
+        reload("id={{ .LeaseID }}")?;
+        let second = content_but(&file, &lease).await?;
+        ensure(second == format!("id={lease}"), || second.clone())?;
+
+        reload("{{ if }}")?;
+        agent.has_said("the old templates stay in force", 1).await?;
+        http.ask("POST", &format!("sys/leases/revoke/{lease}"), "")
+            .await?
+            .must_be(204)?;
+        let third = content_but(&file, &second).await?;
+        ensure(third.starts_with("id=app/"), || third)?;
+        agent.stop()
     });
 }

@@ -65,7 +65,7 @@ fn users_and_roles_of_aws_log_in() {
         let role = |arn: &str| json!({"auth_type": "iam", "bound_iam_principal_arn": arn, "policies": "default", "ttl": "1h"});
         for (path, data, status) in [
             ("sys/auth/aws", json!({"type": "aws"}), 204),
-            ("auth/aws/config/client", client, 200),
+            ("auth/aws/config/client", client, 204),
             ("auth/aws/role/web", role(&moto.role), 204),
             (
                 "auth/aws/role/apps",

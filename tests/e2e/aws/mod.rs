@@ -66,15 +66,12 @@ async fn with_aws(scenario: &Scenario) -> Outcome<(ServerCluster, Moto, Http)> {
         ),
         ("aws/roles/reader", reader),
         ("aws/roles/session", session),
+        ("aws/config/root", config),
     ] {
         http.ask("POST", path, &data.to_string())
             .await?
             .must_be(204)?;
     }
-    // With a warning: moto speaks plain text.
-    http.ask("POST", "aws/config/root", &config.to_string())
-        .await?
-        .must_be(200)?;
     Ok((cluster, moto, http))
 }
 

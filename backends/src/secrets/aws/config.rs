@@ -312,7 +312,7 @@ pub(crate) fn change_region(
     Ok(())
 }
 
-/// Takes over the address of a service, and warns of one in plain text.
+/// Takes over the address of a service, and warns of plain text that leaves the machine.
 pub(crate) fn change_address(
     request: &Request<'_>,
     field: &Field,
@@ -337,8 +337,10 @@ pub(crate) fn change_address(
         let problem = "https:// and a host, perhaps with a port";
         return Err(Refusal::argument(field.name, problem));
     }
+    let address = host.and_then(|host| host.parse::<std::net::SocketAddr>().ok());
+    let is_local = address.is_some_and(|address| address.ip().is_loopback());
     *kept = url;
-    Ok(is_plain.then(|| {
+    Ok((is_plain && !is_local).then(|| {
         format!(
             "{}: its answers cross the network in plain text, and whoever can change them is believed",
             field.name

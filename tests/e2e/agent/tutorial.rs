@@ -1,0 +1,404 @@
+//! Follows the tutorial "Vault Agent Caching" from its scripts to its clean-up, against three nodes and moto. Its lines are
+//! typed into a shell in which `vault` is our command line (gRPC), or OpenBao's (HTTP). The agent is always ours.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tenure_client::Secret;
+use tenure_tests::moto::{AwsKey, Moto};
+use tenure_tests::server_cluster::{
+    Outcome, SOON, ServerCluster, ServerOptions, tenure_binary, until,
+};
+use tenure_tests::{Process, Scenario, installed, ports};
+
+use super::Agent;
+use crate::{ensure, run, run_with_input, start, text};
+
+const SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/agent");
+const CONFIG: &str = include_str!("../../seeds/agent/vault-agent.hcl");
+const READ: &str = "vault read aws/creds/readonly";
+const CREATE: &str = "vault token create -ttl=12m";
+
+#[test]
+fn it_works_with_our_command_line() {
+    run("agent::tutorial::it_works_with_our", async |scenario| {
+        follow(scenario, &tenure_binary()?).await
+    });
+}
+
+#[test]
+fn it_works_with_openbaos_command_line() {
+    run(
+        "agent::tutorial::it_works_with_openbaos",
+        async |scenario| follow(scenario, &installed("bao", &[])?).await,
+    );
+}
+
+async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
+    let moto = Moto::start(&scenario.logs())?;
+    let options = ServerOptions {
+        tls: false,
+        ..ServerOptions::new(3)?
+    };
+    let mut cluster = start(scenario, options).await?;
+    let standby = cluster.standby().await?;
+    let address = cluster.node(standby)?.url();
+    let mut server = Terminal::open(scenario.dir().join("server"), program, &address)?;
+    configure(&mut server, &cluster, &moto)?;
+
+    let mut terminal = Terminal::open(scenario.dir().join("client"), program, &address)?;
+    terminal.export_key(&moto.assume_role()?);
+    let mut client = Client::start(scenario, terminal, "agent", CONFIG).await?;
+    scenario.say("step 3: the agent runs");
+    let (key, lease) = client.request_a_key(&moto).await?;
+    let token = client.request_tokens().await?;
+    scenario.say("step 4: keys and tokens are kept");
+    client.evict(&lease, &token).await?;
+    cluster.node(standby)?.refuses(&Secret::new(token)).await?;
+    ensure(moto.lets_read(&key)?, || {
+        "to clear the cache has revoked a key".into()
+    })?;
+    scenario.say("step 5: they are evicted");
+
+    let kept = row(&client.type_in(READ)?, "lease_id")?;
+    server.type_in("vault lease revoke -prefix aws/creds/readonly")?;
+    until("AWS has no user left", SOON, async || {
+        let users = moto.users()?;
+        ensure(users.is_empty(), || format!("{users:?}"))
+    })
+    .await?;
+    ensure(!moto.lets_read(&key)?, || "the key still works".into())?;
+    // The agent wasn't told of that, and knows it all the same.
+    client.logs(&["evicting index from cache"]).await?;
+    ensure(row(&client.type_in(READ)?, "lease_id")? != kept, || {
+        "a revoked key is handed out".into()
+    })?;
+    scenario.say("step 6: all is revoked");
+
+    let log = client.agent.log()?;
+    for secret in [&key.secret, "pAssw0rd", "hvs."] {
+        ensure(!log.contains(secret), || format!("{secret} is in the log"))?;
+    }
+    client.agent.stop()?;
+    requires_the_header(scenario, client.terminal).await
+}
+
+/// Step 2.
+fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Outcome<()> {
+    server.export_key(&moto.admin);
+    server.export("AWS_ENDPOINT_URL", &moto.url());
+    server.export("CLIENT_ROLE_ARN", &moto.role);
+    server.export("READER_POLICY_ARN", &moto.policy);
+    server.type_in(&format!("vault login {}", cluster.root().expose()))?;
+    let printed = server.type_in(&format!("'{SEEDS}/aws_auth.sh'; '{SEEDS}/aws_secrets.sh'"))?;
+    let wanted = [
+        "Success! Enabled the kv secrets engine at: kv/",
+        "Success! Uploaded policy: myapp",
+        "Success! Enabled aws auth method at: aws/",
+        "Success! Data written to: auth/aws/config/client",
+        "Success! Data written to: auth/aws/role/app-role",
+        "Success! Enabled userpass auth method at: userpass/",
+        "Success! Data written to: auth/userpass/users/student",
+        "Success! Enabled the aws secrets engine at: aws/",
+        "Success! Data written to: aws/config/root",
+        "Success! Data written to: aws/config/lease",
+        "Success! Data written to: aws/roles/readonly",
+    ];
+    ensure(printed.lines().eq(wanted), || printed.clone())
+}
+
+/// The section on forged requests.
+async fn requires_the_header(scenario: &Scenario, terminal: Terminal) -> Outcome<()> {
+    let config = CONFIG.replace("tls_disable", "require_request_header");
+    let mut client = Client::start(scenario, terminal, "guarded", &config).await?;
+    let refused = client.type_in("curl $VAULT_AGENT_ADDR/v1/aws/creds/readonly")?;
+    ensure(refused.contains("missing 'X-Vault-Request' header"), || {
+        refused
+    })?;
+    let line = r#"curl --header "X-Vault-Request: true" $VAULT_AGENT_ADDR/v1/aws/creds/readonly"#;
+    let answer = client.type_in(line)?;
+    ensure(answer.contains("access_key"), || answer)?;
+    // Command lines send it by themselves.
+    client.type_in(READ)?;
+    client.agent.stop()
+}
+
+/// A shell on one of the tutorial's two machines.
+struct Terminal {
+    home: PathBuf,
+    variables: BTreeMap<&'static str, String>,
+}
+
+impl Terminal {
+    fn open(home: PathBuf, vault: &Path, server: &str) -> Outcome<Self> {
+        std::fs::create_dir_all(&home).map_err(text)?;
+        symlink(vault, home.join("vault")).map_err(text)?;
+        let variables = BTreeMap::from([
+            ("HOME", home.display().to_string()),
+            ("PATH", format!("{}:/usr/bin:/bin", home.display())),
+            ("VAULT_ADDR", server.to_owned()),
+        ]);
+        Ok(Self { home, variables })
+    }
+
+    fn export(&mut self, name: &'static str, value: &str) {
+        self.variables.insert(name, value.to_owned());
+    }
+
+    fn export_key(&mut self, key: &AwsKey) {
+        self.export("AWS_ACCESS_KEY_ID", &key.id);
+        self.export("AWS_SECRET_ACCESS_KEY", &key.secret);
+        self.export("AWS_SESSION_TOKEN", &key.token);
+    }
+
+    fn command(&self, program: impl AsRef<Path>) -> Command {
+        let mut command = Command::new(program.as_ref());
+        command
+            .current_dir(&self.home)
+            .env_clear()
+            .envs(&self.variables);
+        command
+    }
+
+    /// Runs a line that must succeed, and gives what it prints.
+    fn type_in(&self, line: &str) -> Outcome<String> {
+        let done = run_with_input(self.command("bash").args(["-ec", line]), "")?;
+        ensure(done.status.success(), || format!("$ {line}\n{done:?}"))?;
+        Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+    }
+}
+
+/// The machine on which the agent runs.
+struct Client {
+    terminal: Terminal,
+    agent: Agent,
+    /// Bytes that the agent had logged before the last line was typed.
+    logged: usize,
+}
+
+impl Client {
+    /// Step 3.
+    async fn start(
+        scenario: &Scenario,
+        mut terminal: Terminal,
+        name: &str,
+        config: &str,
+    ) -> Outcome<Self> {
+        let (address, home) = (ports::free_address(), terminal.variables["HOME"].clone());
+        let config = config
+            .replace("<home>", &home)
+            .replace("<agent>", &address.to_string());
+        let config = config.replace("<server>", &terminal.variables["VAULT_ADDR"]);
+        std::fs::write(terminal.home.join("vault-agent.hcl"), config).map_err(text)?;
+        let mut command = terminal.command(tenure_binary()?);
+        command.args(["agent", "-config=vault-agent.hcl", "-log-level=debug"]);
+        let process = Process::spawn(command, &scenario.logs(), name).map_err(text)?;
+        terminal.variables.remove("VAULT_AGENT_ADDR");
+        let mut client = Self {
+            terminal,
+            agent: Agent { process },
+            logged: 0,
+        };
+        client
+            .logs(&[
+                "[INFO]  sink.file: creating file sink",
+                &format!(
+                    "[INFO]  sink.file: file sink configured: path={home}/vault-token-via-agent"
+                ),
+                "[DEBUG] cache: auto-auth token is allowed to be used; configuring inmem sink",
+                &format!("[INFO]  cache: starting listener: addr={address}"),
+                "[INFO]  auth.handler: starting auth handler",
+                "[INFO]  auth.handler: authenticating",
+                "[INFO]  sink.server: starting sink server",
+                "[INFO]  auth.handler: authentication successful, sending token to sinks",
+                "[INFO]  auth.handler: starting renewal process",
+                &format!("[INFO]  sink.file: token written: path={home}/vault-token-via-agent"),
+                "[DEBUG] cache.leasecache: storing auto-auth token into the cache",
+                "[INFO]  auth.handler: renewed auth token",
+            ])
+            .await?;
+        let shown =
+            client.type_in(r#"VAULT_TOKEN="$(cat vault-token-via-agent)" vault token lookup"#)?;
+        has_rows(
+            &shown,
+            &[("path", "auth/aws/login"), ("policies", "[default myapp]")],
+        )?;
+        client
+            .terminal
+            .export("VAULT_AGENT_ADDR", &format!("http://{address}"));
+        Ok(client)
+    }
+
+    /// The first half of step 4. Gives the key and its lease.
+    async fn request_a_key(&mut self, moto: &Moto) -> Outcome<(AwsKey, String)> {
+        let shown = self.type_in(READ)?;
+        has_rows(
+            &shown,
+            &[
+                ("lease_duration", "1h"),
+                ("lease_renewable", "true"),
+                ("security_token", "<nil>"),
+            ],
+        )?;
+        let key = AwsKey {
+            id: row(&shown, "access_key")?,
+            secret: row(&shown, "secret_key")?,
+            token: String::new(),
+        };
+        ensure(moto.lets_read(&key)?, || "AWS refuses the key".into())?;
+        let request = "path=/v1/aws/creds/readonly method=GET";
+        self.logs_a_miss(request, "lease").await?;
+        self.logs(&[
+            &format!("[DEBUG] cache: using auto auth token: {request}"),
+            "[DEBUG] cache.leasecache: secret renewed: path=/v1/aws/creds/readonly",
+        ])
+        .await?;
+
+        let lease = row(&shown, "lease_id")?;
+        has_rows(
+            &self.type_in(READ)?,
+            &[("lease_id", &lease), ("secret_key", &key.secret)],
+        )?;
+        self.logs(&[
+            "[DEBUG] cache.leasecache: returning cached response: path=/v1/aws/creds/readonly",
+        ])
+        .await?;
+        ensure(moto.users()?.len() == 1, || "AWS has another user".into())?;
+        Ok((key, lease))
+    }
+
+    /// The second half of step 4. Gives the token that the student has made.
+    async fn request_tokens(&mut self) -> Outcome<String> {
+        let shown =
+            self.type_in(r#"vault login -method=userpass username="student" password="pAssw0rd""#)?;
+        has_rows(
+            &shown,
+            &[
+                ("token_duration", "48h"),
+                ("token_policies", r#"["default" "myapp"]"#),
+            ],
+        )?;
+        self.logs_a_miss("path=/v1/auth/userpass/login/student method=POST", "auth")
+            .await?;
+        self.terminal.export("VAULT_TOKEN", &row(&shown, "token")?);
+
+        let shown = self.type_in(CREATE)?;
+        has_rows(&shown, &[("token_duration", "12m")])?;
+        let request = "path=/v1/auth/token/create method=POST";
+        self.logs_a_miss(request, "auth").await?;
+        self.logs(&[&format!(
+            "[DEBUG] cache.leasecache: setting parent context: {request}"
+        )])
+        .await?;
+        let token = row(&shown, "token")?;
+        has_rows(&self.type_in(CREATE)?, &[("token", &token)])?;
+        self.logs(&[
+            "[DEBUG] cache.leasecache: returning cached response: path=/v1/auth/token/create",
+        ])
+        .await?;
+
+        // A token is renewed when that is due, which a short one shows soon.
+        self.type_in("vault token create -ttl=7s")?;
+        self.logs(&[
+            "[DEBUG] cache.leasecache: secret renewed: path=/v1/auth/token/create",
+            "[DEBUG] cache.leasecache: renewal received; updating cache: path=/v1/auth/token/create",
+        ]).await?;
+        Ok(token)
+    }
+
+    /// Step 5.
+    async fn evict(&mut self, lease: &str, token: &str) -> Outcome<()> {
+        let post = |data: &str, path: &str| {
+            format!("curl --fail --request POST --data '{data}' $VAULT_AGENT_ADDR/{path}")
+        };
+        let clear = format!(r#"{{ "type": "lease", "value": "{lease}" }}"#);
+        self.type_in(&post(&clear, "agent/v1/cache-clear"))?;
+        self.logs(&[
+            &format!("[DEBUG] cache.leasecache: received cache-clear request: type=lease namespace= value={lease}"),
+            "[DEBUG] cache.leasecache: canceling context of index attached to accessor",
+        ]).await?;
+        self.logs_an_eviction("/v1/aws/creds/readonly").await?;
+
+        let by_curl = post(r#"{"token": "TOKEN"}"#, "v1/auth/token/revoke");
+        let mut token = token.to_owned();
+        for line in ["vault token revoke TOKEN", &by_curl] {
+            self.type_in(&line.replace("TOKEN", &token))?;
+            self.logs(&[
+                "[INFO]  cache.apiproxy: forwarding request: path=/v1/auth/token/revoke method=POST",
+                "[DEBUG] cache.leasecache: cancelling context of index attached to token",
+                "[DEBUG] cache.leasecache: triggered caching eviction from revocation request",
+            ]).await?;
+            self.logs_an_eviction("/v1/auth/token/create").await?;
+            token = self.another_token_than(&token)?;
+        }
+
+        self.type_in(&post(r#"{ "type": "all" }"#, "agent/v1/cache-clear"))?;
+        self.logs_an_eviction("/v1/auth/userpass/login/student")
+            .await?;
+        self.another_token_than(&token)?;
+        // The agent knows the student no more: from here on its own token is used again.
+        self.terminal.variables.remove("VAULT_TOKEN");
+        self.type_in("rm .*-token").map(drop)
+    }
+
+    fn another_token_than(&mut self, old: &str) -> Outcome<String> {
+        let token = row(&self.type_in(CREATE)?, "token")?;
+        ensure(token != old, || "the token is still handed out".into())?;
+        Ok(token)
+    }
+
+    fn type_in(&mut self, line: &str) -> Outcome<String> {
+        self.logged = self.agent.log()?.len();
+        self.terminal.type_in(line)
+    }
+
+    /// Waits until the agent has logged these texts since the last line was typed.
+    async fn logs(&self, wanted: &[&str]) -> Outcome<()> {
+        until("the agent logs what the tutorial shows", SOON, async || {
+            // OpenBao's command line writes by either verb.
+            let log = self.agent.log()?[self.logged..].replace("method=PUT", "method=POST");
+            let missing = wanted.iter().find(|line| !log.contains(**line));
+            missing.map_or(Ok(()), |line| Err(format!("{line:?} isn't in\n{log}")))
+        })
+        .await
+    }
+
+    async fn logs_a_miss(&self, request: &str, kind: &str) -> Outcome<()> {
+        self.logs(&[
+            &format!("[INFO]  cache: received request: {request}"),
+            &format!("[DEBUG] cache.leasecache: forwarding request: {request}"),
+            &format!("[INFO]  cache.apiproxy: forwarding request: {request}"),
+            &format!("[DEBUG] cache.leasecache: processing {kind} response: {request}"),
+            &format!("[DEBUG] cache.leasecache: storing response into the cache: {request}"),
+            &format!("[DEBUG] cache.leasecache: initiating renewal: {request}"),
+        ])
+        .await
+    }
+
+    async fn logs_an_eviction(&self, path: &str) -> Outcome<()> {
+        self.logs(&[
+            "[DEBUG] cache.leasecache: successfully cleared matching cache entries",
+            &format!("[DEBUG] cache.leasecache: context cancelled; stopping renewer: path={path}"),
+            "[DEBUG] cache.leasecache: evicting index from cache: id=",
+        ])
+        .await
+    }
+}
+
+/// The value of a row in a table that a command has printed.
+fn row(table: &str, key: &str) -> Outcome<String> {
+    let mut rows = table.lines().filter_map(|line| line.split_once("  "));
+    let found = rows.find(|(name, _)| *name == key);
+    let (_, value) = found.ok_or_else(|| format!("there is no {key} in\n{table}"))?;
+    Ok(value.trim().to_owned())
+}
+
+fn has_rows(table: &str, rows: &[(&str, &str)]) -> Outcome<()> {
+    rows.iter().try_for_each(|(key, value)| {
+        ensure(row(table, key)? == *value, || {
+            format!("{key} isn't {value} in\n{table}")
+        })
+    })
+}
