@@ -28,6 +28,8 @@ pub(crate) const TOO_MANY_STREAMS: &str = "TOO_MANY_STREAMS";
 pub struct KeepAlive {
     client: Client,
     open: Option<Open>,
+    /// Whether it goes on trying where a node has no room for another stream.
+    waits_for_room: bool,
 }
 
 struct Open {
@@ -43,11 +45,18 @@ impl Client {
         KeepAlive {
             client: self.clone(),
             open: None,
+            waits_for_room: true,
         }
     }
 }
 
 impl KeepAlive {
+    /// Fails at the first node that has no room for it: its owner has another way to renew.
+    pub(crate) fn without_waiting_for_room(mut self) -> Self {
+        self.waits_for_room = false;
+        self
+    }
+
     /// Renews leases, in as many messages as it takes, and says of each what came of it, in
     /// order. No lease may be named twice.
     ///
@@ -110,7 +119,8 @@ impl KeepAlive {
                 Err(error) => error,
             };
             self.open = None;
-            if !may_repeat(Effect::Repeatable, &error) {
+            let gives_up = !self.waits_for_room && error.reason() == Some(TOO_MANY_STREAMS);
+            if gives_up || !may_repeat(Effect::Repeatable, &error) {
                 return Err(error);
             }
             self.client.prefer_next();
@@ -121,10 +131,7 @@ impl KeepAlive {
                     backoff(failures - 1)
                 };
             failures += 1;
-            // Streams stay for long: where no node has room, waiting would only use up the lives of the leases.
-            let is_full = error.reason() == Some(TOO_MANY_STREAMS)
-                && failures as usize >= self.client.addresses().count();
-            if is_full || next >= last_start {
+            if next >= last_start {
                 return Err(error);
             }
             sleep_until(next).await;

@@ -169,7 +169,7 @@ pub const CREDENTIALS_ENDED_AT_ONCE: usize = 32;
 pub const PACE_REST_FACTOR: u32 = 4;
 /// Longest rest: what somebody revokes meanwhile waits for it.
 pub const PACE_REST_MS_MAX: u64 = 100;
-/// What has waited for so long is worked off without rests.
+/// What has waited for so long, in the time index or in the queue of credentials, is worked off without rests.
 pub const PACE_LATE_MS_MAX: u64 = 45_000;
 /// First wait before users without a lease are looked for again after a restore; it is doubled each time.
 pub const ORPHANS_RETRY_MS_MIN: u64 = 2_000;

@@ -1,6 +1,6 @@
 //! Credentials that expire by the thousand are ended with rests in between, so that neither the callers of the cluster
-//! nor those of the other system wait behind them. What somebody has revoked is never paced, and nothing falls behind
-//! without a bound.
+//! nor those of the other system wait behind them. A revocation waits for one rest at most, and work that is overdue
+//! gets none.
 
 use std::time::Duration;
 

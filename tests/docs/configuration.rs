@@ -45,8 +45,9 @@ wins, and there is one `auto_auth`. The flags of the command go before the envir
       address = \"https://tenure.example.com:8200\"
     }
 
-SIGHUP has the agent read files and certificates again. The log level and what `vault` says are taken over at once; of
-other settings the log says that they count after a restart. A configuration that is no good changes nothing.
+SIGHUP has the agent read files and certificates again. The log level, what `vault` says, `template` with its sources
+and `template_config` are taken over at once; of other settings the log says that they count after a restart.
+A configuration that is no good changes nothing; a template that can't be read leaves the old templates in force.
 
 Nothing in a file is passed over without a word: what Vault's agent knows and Tenure has no use for is a warning in the
 log, or an error where somebody would rely on it; any other key is an error. Errors name file, line and column. Made

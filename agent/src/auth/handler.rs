@@ -80,7 +80,7 @@ impl Handler {
             };
             let begun = Instant::now();
             match login {
-                // A file may hold the same token until its very end: that is no news, and no reason to hurry.
+                // `token_file` may give the same token again: the sinks have it, and the file is read once per `min_backoff`.
                 Login::Held(token) if self.is_in_force(&token.session) => {
                     self.sessions.send_replace(Some(Arc::clone(&token.session)));
                     old = self.hold(token).await;

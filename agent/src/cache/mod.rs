@@ -207,9 +207,7 @@ impl Cache {
             Ends::Lease(id) => self.store().remove_lease(id),
             Ends::Prefix(prefix) => self.remove_prefix(prefix, own),
         };
-        if gone.is_empty() {
-            return;
-        }
+        // Also if nothing was left: the watch may have told of it first.
         match ends {
             Ends::Lease(_) | Ends::Prefix(_) | Ends::Accessor(_) => {
                 debug!(target: LOG, "cancelling context of index attached to accessor");

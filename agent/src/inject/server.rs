@@ -19,13 +19,13 @@ use tenure_edge::listen::{
 use tenure_edge::signals::{Signal, Signals};
 use tenure_edge::telemetry::{Metrics, install_logs};
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Code, Status};
-use tonic_types::StatusExt;
 
 use super::annotation::Defaults;
 use super::review;
 use crate::limits::{REVIEW_BYTES_MAX, REVIEW_MS_MAX};
+use crate::proxy::http_status;
 
 /// Where the API server sends pods, as Vault's users have configured it.
 const MUTATE: &str = "/mutate";
@@ -136,17 +136,7 @@ fn pattern_of(path: &str) -> &'static str {
 
 /// What the listener refuses: the API server writes it to its log.
 fn refuse_http(refusal: &Status) -> Response<Body> {
-    let info = refusal.get_details_error_info();
-    let status = match refusal.code() {
-        _ if info.is_some_and(|info| info.reason == "MESSAGE_TOO_LARGE") => {
-            StatusCode::PAYLOAD_TOO_LARGE
-        }
-        Code::ResourceExhausted | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
-        Code::Internal => StatusCode::INTERNAL_SERVER_ERROR,
-        _ => StatusCode::BAD_REQUEST,
-    };
-    answer(status, refusal.message().to_owned())
+    answer(http_status(refusal), refusal.message().to_owned())
 }
 
 fn service(defaults: Defaults) -> BoxedService {

@@ -185,21 +185,27 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_renews_is_not_kept() {
+    fn what_cannot_be_renewed_says_so() {
+        for body in [
+            r#"{"lease_id":"a","renewable":false,"lease_duration":60}"#,
+            r#"{"auth":{"client_token":"t","accessor":"a","renewable":false,"lease_duration":60}}"#,
+        ] {
+            assert!(!found(&answer(body)).unwrap().renewable, "{body}");
+        }
+    }
+
+    #[test]
+    fn what_has_no_life_to_follow_is_not_found() {
         for body in [
             r#"{"lease_id":"","renewable":false,"lease_duration":0,"data":{"a":1}}"#,
-            r#"{"lease_id":"a","renewable":false,"lease_duration":60}"#,
             r#"{"lease_id":"a","renewable":true,"lease_duration":0}"#,
             r#"{"lease_id":"a","renewable":true,"lease_duration":60,"wrap_info":{"token":"w"}}"#,
             r#"{"auth":{"client_token":"hvb.x","accessor":"","renewable":true,"lease_duration":60}}"#,
-            r#"{"auth":{"client_token":"t","accessor":"a","renewable":false,"lease_duration":60}}"#,
+            r#"{"auth":{"client_token":"t","accessor":"a","renewable":true,"num_uses":2,"lease_duration":60}}"#,
             r#"{"errors":[]}"#,
             "",
         ] {
-            assert!(
-                found(&answer(body)).is_none_or(|found| !found.renewable),
-                "{body}"
-            );
+            assert!(found(&answer(body)).is_none(), "{body}");
         }
     }
 

@@ -34,6 +34,7 @@ use self::config::{ProxyConfig, TokenUse};
 pub use self::keys::TABLES;
 pub use self::listener::Listeners;
 use self::plan::Plan;
+pub(crate) use self::refusal::http_status;
 use crate::cache::{self, Cache, Key, Outcome, Turn, kept::X_CACHE, outcome_of};
 use crate::lifetimes::Lifetimes;
 use crate::limits::{
@@ -196,7 +197,7 @@ impl Proxy {
         }
     }
 
-    /// Logs a request, finds out with which token it is made, and shows that.
+    /// Logs a request, chooses its token, and puts the agent's into its headers where that is used.
     fn receive<T>(
         &self,
         request: &mut Request<T>,

@@ -39,8 +39,7 @@ pub fn said(protocol: Protocol, status: &Status) -> Relayed {
         }
         Protocol::Http => {
             let info = status.get_details_error_info();
-            let reason = info.as_ref().map_or("", |info| info.reason.as_str());
-            let mut answer = json(http_status(status.code(), reason), status.message());
+            let mut answer = json(http_status(status), status.message());
             let applied = info.and_then(|info| info.metadata.get(APPLIED_KEY).cloned());
             let applied = applied.and_then(|applied| HeaderValue::from_str(&applied).ok());
             if let Some(applied) = applied.filter(|_| answer.status.is_server_error()) {
@@ -71,8 +70,11 @@ pub fn over_http(status: &Status) -> Response<Body> {
     response(Protocol::Http, said(Protocol::Http, status))
 }
 
-fn http_status(code: Code, reason: &str) -> StatusCode {
-    match (code, reason) {
+/// What a refusal is over HTTP.
+pub fn http_status(status: &Status) -> StatusCode {
+    let info = status.get_details_error_info();
+    let reason = info.as_ref().map_or("", |info| info.reason.as_str());
+    match (status.code(), reason) {
         (_, "MISSING_REQUEST_HEADER") => StatusCode::PRECONDITION_FAILED,
         (_, "MESSAGE_TOO_LARGE") => StatusCode::PAYLOAD_TOO_LARGE,
         (Code::InvalidArgument, _) => StatusCode::BAD_REQUEST,

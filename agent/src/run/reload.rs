@@ -1,5 +1,6 @@
 //! SIGHUP: the configuration and the certificates are read again. What a running agent can take over is in force at
-//! once; what it can't is named in the log. A configuration that is no good changes nothing.
+//! once; what it can't is named in the log. A configuration that is no good changes nothing; a template that
+//! can't be read leaves the old templates in force.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -16,7 +17,7 @@ use crate::template::config::TemplateConfig;
 /// What a running agent takes over.
 pub(super) struct Reload {
     pub options: Options,
-    /// The configuration in force.
+    /// The configuration in force. Its templates are those of the start: later ones go to `templates`.
     pub config: AgentConfig,
     pub logs: Arc<LogHandle>,
     pub clients: watch::Sender<Client>,

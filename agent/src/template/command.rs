@@ -50,7 +50,7 @@ impl Command {
         let at = if is_shell { 2 } else { 0 };
         let command = self.words.get(at).map_or("", String::as_str);
         let first = command.split_whitespace().next();
-        // So may variables that are set in front of it.
+        // A leading `KEY=value` may hold a secret, too.
         first.filter(|word| !word.contains('=')).unwrap_or("sh")
     }
 

@@ -266,18 +266,18 @@ fn time_of(set: Option<Set<Duration>>) -> Duration {
     value(set).unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS))
 }
 
-/// A text is for a shell, unless it only names a program: an image may have no shell.
+/// A text is for a shell, also alone in a list. A list that only names a program needs none: an image may have no shell.
 fn words(value: &Value) -> Result<Vec<String>, String> {
     let words = match &value.kind {
         NodeKind::List(..) => texts(value)?,
         _ => vec![as_string(value)?],
     };
     let is_of_path = |c: char| c.is_alphanumeric() || "/._-".contains(c);
+    let is_list = matches!(value.kind, NodeKind::List(..));
+    let is_program = |word: &str| is_list && !word.is_empty() && word.chars().all(is_of_path);
     match words.as_slice() {
         [] => Err("is empty".to_owned()),
-        [one] if !one.chars().all(is_of_path) => {
-            Ok(vec!["sh".to_owned(), "-c".to_owned(), one.clone()])
-        }
+        [one] if !is_program(one) => Ok(vec!["sh".to_owned(), "-c".to_owned(), one.clone()]),
         _ => Ok(words),
     }
 }

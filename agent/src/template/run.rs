@@ -178,7 +178,7 @@ impl<U: Upstream> Renderer<U> {
             Ok(files) => {
                 self.jobs.retain(Job::is_variable);
                 if files.is_empty() {
-                    // Nothing is rendered, after which that would be done.
+                    // Unused secrets are dropped after a rendering. Without files none is due.
                     self.want_what_is_asked();
                 }
                 self.jobs.splice(0..0, files);

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tenure_raft::rocks::STATE_CACHE_BYTES;
 use tenure_tests::{
     postgres::Postgres,
     server_cluster::{Outcome, ServerOptions, until},
@@ -47,7 +48,8 @@ pub struct Arguments {
     /// Fail when the last one of those that are due at once is gone later than so many seconds after
     #[arg(long, default_value_t = 120)]
     limit_seconds: u64,
-    /// Fail when the active node takes so many MiB more while the database is away
+    /// Fail when the active node takes so many MiB more while the database is away; after that the
+    /// cache of the state comes on top
     #[arg(long, default_value_t = 64)]
     limit_mib: u64,
 }
@@ -288,26 +290,30 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
         }
     })
     .await?;
-    let ended = began.elapsed();
+    let (ended, queued) = (began.elapsed(), memory_mib(tenure).await?);
     // It is tried again and again.
     for _ in 0..30 {
         sleep(Duration::from_secs(1)).await;
         most = most.max(memory_mib(tenure).await?);
     }
+    let waited = memory_mib(tenure).await?;
     database.resume()?;
-    let back = Instant::now();
+    let (back, mut draining) = (Instant::now(), 0);
     until("all users are gone", BOUND, async || {
-        most = most.max(memory_mib(tenure).await?);
+        draining = draining.max(memory_mib(tenure).await?);
         is_empty(database).await
     })
     .await?;
     println!(
         "away for a day: {count} leases ended within {}; the active node took {before} MiB while they lived, \
-         {restarted} MiB after its restart, and {most} MiB at most from then on; all users were gone {} after the database was back",
+         {restarted} MiB after its restart, {most} MiB at most while the database was away ({queued} once all had ended, \
+         {waited} half a minute later), and {draining} MiB at most after that; all users were gone {} after the database was back",
         milliseconds(ended),
         milliseconds(back.elapsed())
     );
-    match most <= before + arguments.limit_mib {
+    // Ending the users reads all their records, which fills the cache of the state.
+    let (limit, cache) = (before + arguments.limit_mib, STATE_CACHE_BYTES as u64 >> 20);
+    match most <= limit && draining <= limit + cache {
         true => Ok(()),
         false => Err(format!("it took more than {} MiB", arguments.limit_mib)),
     }

@@ -55,7 +55,10 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(mut clients: watch::Receiver<Client>) -> Self {
-        let keep_alive = clients.borrow_and_update().keep_alive();
+        let keep_alive = clients
+            .borrow_and_update()
+            .keep_alive()
+            .without_waiting_for_room();
         Self {
             clients,
             keep_alive,
@@ -72,7 +75,11 @@ impl Cluster {
         limit: Duration,
     ) -> Result<v1::KeepAliveResponse, Error> {
         if self.clients.has_changed().unwrap_or(false) {
-            self.keep_alive = self.clients.borrow_and_update().keep_alive();
+            self.keep_alive = self
+                .clients
+                .borrow_and_update()
+                .keep_alive()
+                .without_waiting_for_room();
         }
         let end = Instant::now() + limit;
         let answer = self.keep_alive.exchange(message, limit).await;
@@ -88,7 +95,7 @@ impl Cluster {
             let Ok(client) = self.client().with_token(Secret::new(part.token.as_str())) else {
                 continue;
             };
-            let mut keep_alive = client.keep_alive();
+            let mut keep_alive = client.keep_alive().without_waiting_for_room();
             let left = end.saturating_duration_since(Instant::now());
             let answer = keep_alive.exchange(message, left).await;
             if !is_invalid(&answer) {
@@ -112,7 +119,11 @@ impl RenewalApi for Cluster {
         let end = Instant::now() + limit;
         match self.over_stream(message, limit).await {
             Err(error) if error.reason() == Some(TOO_MANY_STREAMS) => {
-                unary::exchange(&self.client(), message, end).await
+                let (client, left) = (self.client(), end.saturating_duration_since(Instant::now()));
+                let answer = unary::exchange(&client, message, left).await;
+                // Another node may have room the next time.
+                client.prefer_next();
+                answer
             }
             answer => answer,
         }

@@ -1,33 +1,44 @@
 //! Renews by single calls what a KeepAlive message names. That is slower, and for when a node has no room for another
 //! stream: a lease must never be lost because others are watching.
 
+use std::time::Duration;
+
+use futures_util::future::{join, join_all, try_join_all};
 use tenure_proto::v1;
-use tokio::time::Instant;
 
 use super::api::life;
 use crate::{
     call::Client,
     error::{Error, INVALID_TOKEN},
-    keep_alive::NOT_TRIED,
     secret::Secret,
 };
 
-/// Answers a message as a stream would. What there is no time for before `end` isn't tried.
+/// Answers a message as a stream would, within `limit`. All calls go side by side and none is repeated, so that a lease
+/// whose database is away holds up no other one.
 ///
 /// # Errors
 /// The client's own token has ended, and the message names leases of it.
 pub(super) async fn exchange(
     client: &Client,
     message: &v1::KeepAliveRequest,
-    end: Instant,
+    limit: Duration,
 ) -> Result<v1::KeepAliveResponse, Error> {
-    let results = leases(client, &message.renewals, end).await?;
-    let mut tokens = Vec::new();
-    for part in &message.tokens {
-        let answer = named(client, part, end).await;
-        tokens.push(answer.unwrap_or_else(|_| ended(part)));
-    }
-    Ok(v1::KeepAliveResponse { results, tokens })
+    let client = &client
+        .with_deadline(limit)
+        .with_retry_window(Duration::ZERO);
+    let own = message
+        .renewals
+        .iter()
+        .map(|renewal| lease(client, renewal));
+    let tokens = message
+        .tokens
+        .iter()
+        .map(|part| async move { named(client, part).await.unwrap_or_else(|_| ended(part)) });
+    let (results, tokens) = join(try_join_all(own), join_all(tokens)).await;
+    Ok(v1::KeepAliveResponse {
+        results: results?,
+        tokens,
+    })
 }
 
 /// The answer for a token that is no more.
@@ -40,78 +51,50 @@ pub(super) fn ended(part: &v1::TokenRenewal) -> v1::TokenRenewed {
 }
 
 /// Fails only if the token is no good.
-async fn named(
-    client: &Client,
-    part: &v1::TokenRenewal,
-    end: Instant,
-) -> Result<v1::TokenRenewed, Error> {
-    let client = client.with_token(Secret::new(part.token.as_str()))?;
+async fn named(client: &Client, part: &v1::TokenRenewal) -> Result<v1::TokenRenewed, Error> {
+    let client = &client.with_token(Secret::new(part.token.as_str()))?;
+    let leases = part.renewals.iter().map(|renewal| lease(client, renewal));
+    let (answer, results) = join(token(client, part), try_join_all(leases)).await;
+    Ok(v1::TokenRenewed {
+        results: results?,
+        ..answer?
+    })
+}
+
+async fn token(client: &Client, part: &v1::TokenRenewal) -> Result<v1::TokenRenewed, Error> {
     let mut answer = v1::TokenRenewed::default();
     if !part.leases_only {
-        let renewal = async {
-            until(&client, end)?
-                .renew_self(part.increment.map(life))
-                .await
-        };
-        match renewal.await {
+        match client.renew_self(part.increment.map(life)).await {
             Ok(auth) => {
                 (answer.lease_duration, answer.warnings) = (auth.lease_duration, auth.warnings)
             }
-            Err(error) => (answer.reason, answer.message) = refusal(&client, error)?,
+            Err(error) => (answer.reason, answer.message) = refusal(error)?,
         }
     }
-    answer.results = leases(&client, &part.renewals, end).await?;
     Ok(answer)
 }
 
-/// Fails only if the token is no good.
-async fn leases(
-    client: &Client,
-    renewals: &[v1::LeaseRenewal],
-    end: Instant,
-) -> Result<Vec<v1::LeaseRenewed>, Error> {
-    let mut results = Vec::with_capacity(renewals.len());
-    for v1::LeaseRenewal {
-        lease_id,
-        increment,
-    } in renewals
-    {
-        let mut result = v1::LeaseRenewed {
-            lease_id: lease_id.clone(),
-            ..v1::LeaseRenewed::default()
-        };
-        let renewal = async {
-            until(client, end)?
-                .renew_lease(lease_id, increment.map(life))
-                .await
-        };
-        match renewal.await {
-            Ok(lease) => {
-                (result.lease_duration, result.warnings) = (lease.lease_duration, lease.warnings)
-            }
-            Err(error) => (result.reason, result.message) = refusal(client, error)?,
-        }
-        results.push(result);
-    }
-    Ok(results)
-}
-
-/// A client whose calls end then, if there is any time left.
-fn until(client: &Client, end: Instant) -> Result<Client, Error> {
-    let left = end.checked_duration_since(Instant::now());
-    let left = left.ok_or_else(|| Error::of_reason(NOT_TRIED, "others have taken the time"))?;
-    Ok(client.with_deadline(left))
-}
-
-/// The reason and the message of an error that concerns one renewal alone.
-fn refusal(client: &Client, error: Error) -> Result<(String, String), Error> {
-    let reason = match error.reason() {
-        Some(INVALID_TOKEN) => return Err(error),
-        Some(reason) => reason,
-        None => {
-            client.prefer_next();
-            "UNAVAILABLE"
-        }
+async fn lease(client: &Client, renewal: &v1::LeaseRenewal) -> Result<v1::LeaseRenewed, Error> {
+    let mut result = v1::LeaseRenewed {
+        lease_id: renewal.lease_id.clone(),
+        ..v1::LeaseRenewed::default()
     };
-    Ok((reason.to_owned(), error.message().to_owned()))
+    match client
+        .renew_lease(&renewal.lease_id, renewal.increment.map(life))
+        .await
+    {
+        Ok(lease) => {
+            (result.lease_duration, result.warnings) = (lease.lease_duration, lease.warnings)
+        }
+        Err(error) => (result.reason, result.message) = refusal(error)?,
+    }
+    Ok(result)
+}
+
+/// The reason and the message of an error that concerns one renewal alone. The end of the token concerns all.
+fn refusal(error: Error) -> Result<(String, String), Error> {
+    match error.reason().unwrap_or("UNAVAILABLE") {
+        INVALID_TOKEN => Err(error),
+        reason => Ok((reason.to_owned(), error.message().to_owned())),
+    }
 }

@@ -158,8 +158,10 @@ impl Manager<'_> {
             return Ok(None);
         };
         let plan = token::expire(context, &rest, &mut SystemRandom)?;
-        self.rounds.is_paced =
-            plan.response.credentials > rows / 2 && pace::has_time(first, context.now);
+        let revocations = context.revocations.tombstones_len() + context.revocations.prefixes_len();
+        self.rounds.is_paced = plan.response.credentials > rows / 2
+            && revocations == 0
+            && pace::has_time(first, context.now);
         tracing::debug!(
             leases = plan.response.leases,
             tokens = plan.response.tokens,

@@ -19,13 +19,13 @@ pub(super) async fn with_role(
     role: serde_json::Value,
 ) -> Outcome<Http> {
     let mut http = Http::to(cluster, 0, cluster.root().expose()).await?;
-    for (path, data, status) in [
-        ("sys/auth/approle", json!({"type": "approle"}), 204),
-        ("auth/approle/role/app", role, 204),
+    for (path, data) in [
+        ("sys/auth/approle", json!({"type": "approle"})),
+        ("auth/approle/role/app", role),
     ] {
         http.ask("POST", path, &data.to_string())
             .await?
-            .must_be(status)?;
+            .must_be(204)?;
     }
     let role_id = http.ask("GET", "auth/approle/role/app/role-id", "").await?;
     let role_id = role_id.must_be(200)?.text("/data/role_id")?;
@@ -231,14 +231,14 @@ fn an_agent_logs_in_by_keys_of_aws() {
             "bound_iam_principal_arn": ["arn:aws:iam::123456789012:user/admin", &moto.role],
             "policies": "default",
         });
-        for (path, data, status) in [
-            ("sys/auth/aws", json!({"type": "aws"}), 204),
-            ("auth/aws/config/client", client, 204),
-            ("auth/aws/role/app-role", role, 204),
+        for (path, data) in [
+            ("sys/auth/aws", json!({"type": "aws"})),
+            ("auth/aws/config/client", client),
+            ("auth/aws/role/app-role", role),
         ] {
             http.ask("POST", path, &data.to_string())
                 .await?
-                .must_be(status)?;
+                .must_be(204)?;
         }
         let config = r#"
 auto_auth {

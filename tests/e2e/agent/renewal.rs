@@ -57,7 +57,7 @@ fn leases_live_through_the_death_of_the_active_node() {
             "{count} leases are there after {:?}",
             began.elapsed()
         ));
-        // Each is renewed once at the start: it dies when the first ones are due again.
+        // Each lease is renewed once at the start. The active node is killed when the second round begins.
         until("renewals are under way", ttl, async || {
             ensure(
                 bench.agent.log()?.matches("secret renewed").count() > count,
@@ -83,6 +83,12 @@ fn leases_live_on_where_no_stream_can_be_opened() {
     run("agent::renewal::leases_live_on_where", async |scenario| {
         let bench = Bench::new(scenario).await?;
         let token = Secret::new(bench.token.as_str());
+        // The agent opens its watch anew for this token. Later that would set a place free.
+        let mut http = bench.http("").await?;
+        let child = http
+            .ask("POST", "auth/token/create", r#"{"ttl":12}"#)
+            .await?;
+        let child = Secret::new(child.text("/auth/client_token")?);
         let mut watches = Vec::new();
         for node in ALL {
             let client = bench.cluster.node(node)?.client_of(&token);
@@ -99,12 +105,7 @@ fn leases_live_on_where_no_stream_can_be_opened() {
                 }
             }
         }
-        let ttl = Duration::from_secs(6);
-        let mut http = bench.http("").await?;
-        let child = http
-            .ask("POST", "auth/token/create", r#"{"ttl":6}"#)
-            .await?;
-        let child = Secret::new(child.text("/auth/client_token")?);
+        let ttl = Duration::from_secs(9);
         leases(&bench, 3, ttl, "miss").await?;
         outlive(&bench, 3, ttl).await?;
         bench.cluster.node(0)?.accepts(&child).await

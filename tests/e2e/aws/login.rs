@@ -63,24 +63,22 @@ fn users_and_roles_of_aws_log_in() {
             "iam_server_id_header_value": "vault.example.com",
         });
         let role = |arn: &str| json!({"auth_type": "iam", "bound_iam_principal_arn": arn, "policies": "default", "ttl": "1h"});
-        for (path, data, status) in [
-            ("sys/auth/aws", json!({"type": "aws"}), 204),
-            ("auth/aws/config/client", client, 204),
-            ("auth/aws/role/web", role(&moto.role), 204),
+        for (path, data) in [
+            ("sys/auth/aws", json!({"type": "aws"})),
+            ("auth/aws/config/client", client),
+            ("auth/aws/role/web", role(&moto.role)),
             (
                 "auth/aws/role/apps",
                 role("arn:aws:iam::123456789012:role/apps/*"),
-                204,
             ),
             (
                 "auth/aws/role/admin",
                 role("arn:aws:iam::123456789012:user/admin"),
-                204,
             ),
         ] {
             http.ask("POST", path, &data.to_string())
                 .await?
-                .must_be(status)?;
+                .must_be(204)?;
         }
         let session = http.ask("GET", "aws/sts/session", "").await?.must_be(200)?;
         let (session, _) = key(&session)?;

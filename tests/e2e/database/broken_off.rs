@@ -137,8 +137,10 @@ fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
             );
             let mut ask = async || http.send("GET", "/v1/db/creds/slow", &headers, "").await;
             let (first, failover) = tokio::join!(ask(), async {
-                making(&database).await?;
-                fail_over(&mut cluster).await
+                let pid = making(&database).await?;
+                database.signal(&pid, true)?;
+                let next = fail_over(&mut cluster).await;
+                database.signal(&pid, false).and(next)
             });
             failover?;
             scenario.say(format!("the first try was answered with {}", first?.status));

@@ -122,9 +122,14 @@ fn a_database_that_was_away_keeps_no_user() {
             scenario.say("the database is away");
             // Nothing is begun without it, and what it has to end stays visible.
             http.ask("GET", "db/creds/app", "").await?.must_be(503)?;
-            http.ask("POST", "sys/leases/revoke", &lease)
+            let refused = http
+                .ask("POST", "sys/leases/revoke", &lease)
                 .await?
                 .must_be(400)?;
+            // The lease has ended all the same, which an agent has to know.
+            ensure(refused.head.contains("x-tenure-applied: maybe"), || {
+                refused.head
+            })?;
             let shown = http
                 .ask("POST", "sys/leases/lookup", &lease)
                 .await?

@@ -121,9 +121,7 @@ fn a_static_role_has_a_new_password_now_and_then() {
 
         // The active node dies while the next one is set, which is due by itself.
         making(&database).await?;
-        let active = cluster.wait_active().await?;
-        cluster.node_mut(active)?.kill();
-        let next = cluster.wait_active_but(&[active]).await?;
+        let mut http = fail_over(&mut cluster).await?;
         scenario.say("the active node died while a password was changed");
         let last = "SELECT password FROM rotations ORDER BY at DESC LIMIT 1";
         let begun = until("the database has done it", BOUND, async || {
@@ -134,7 +132,6 @@ fn a_static_role_has_a_new_password_now_and_then() {
         })
         .await?;
         // Whoever goes on with it sets the same one, and changes it again when that is due.
-        let mut http = Http::to(&cluster, next, cluster.root().expose()).await?;
         let shown = until("the password is known", BOUND, async || {
             let shown = http.ask("GET", "db/static-creds/report", "").await?;
             let shown = shown.must_be(200)?.text("/data/password")?;

@@ -108,8 +108,9 @@ pub fn refused(refusal: &Status, pattern: &str) -> Reply {
         reply.explain(refusal.message());
     }
     reply.add_rate_limits(refusal.metadata());
-    if status.is_server_error()
-        && let Some(applied) = fact(APPLIED_KEY)
+    // A 4xx has done nothing, unless it says so: a lease may have ended whose credential isn't gone yet.
+    if let Some(applied) = fact(APPLIED_KEY)
+        && (status.is_server_error() || applied == "maybe")
     {
         reply.add_applied(applied);
     }
