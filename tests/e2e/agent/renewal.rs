@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use tenure_client::{Secret, proto::WatchRequest};
+use tenure_client::{Client, Secret, Watch, proto::WatchRequest};
 use tenure_tests::scale;
 use tenure_tests::server_cluster::{Outcome, until};
 
 use super::cache::{Bench, from};
-use crate::{ALL, ensure, run, text};
+use crate::{ensure, run, text};
 
 /// Services that ask side by side.
 const SERVICES: usize = 20;
@@ -78,33 +78,54 @@ fn leases_live_through_the_death_of_the_active_node() {
     });
 }
 
+/// Opens watches until a node has no room for another stream of this token.
+async fn take_all_streams(client: Client) -> Outcome<Vec<Watch>> {
+    let accessor = client.lookup_self().await.map_err(text)?.accessor;
+    let request = WatchRequest {
+        accessor,
+        ..WatchRequest::default()
+    };
+    // A watch that is refused is tried until its deadline.
+    let client = client.with_deadline(Duration::from_secs(1));
+    let mut watches = Vec::new();
+    loop {
+        let mut watch = client.watch(request.clone());
+        match watch.next().await {
+            Ok(_) => watches.push(watch),
+            Err(error) if error.reason() == Some("TOO_MANY_STREAMS") => return Ok(watches),
+            Err(error) if error.is_transient() => {}
+            Err(error) => return Err(text(error)),
+        }
+    }
+}
+
 #[test]
 fn leases_live_on_where_no_stream_can_be_opened() {
     run("agent::renewal::leases_live_on_where", async |scenario| {
         let bench = Bench::new(scenario).await?;
         let token = Secret::new(bench.token.as_str());
-        // The agent opens its watch anew for this token. Later that would set a place free.
         let mut http = bench.http("").await?;
         let child = http
             .ask("POST", "auth/token/create", r#"{"ttl":12}"#)
             .await?;
         let child = Secret::new(child.text("/auth/client_token")?);
-        let mut watches = Vec::new();
-        for node in ALL {
-            let client = bench.cluster.node(node)?.client_of(&token);
-            let accessor = client.lookup_self().await.map_err(text)?.accessor;
-            loop {
-                let mut watch = client.watch(WatchRequest {
-                    accessor: accessor.clone(),
-                    ..WatchRequest::default()
-                });
-                match watch.next().await {
-                    Ok(_) => watches.push(watch),
-                    Err(error) if error.reason() == Some("TOO_MANY_STREAMS") => break,
-                    Err(error) => return Err(text(error)),
-                }
-            }
-        }
+        // The agent opens its watch anew for further tokens, which must not set a place free later on. It has done so
+        // once it hears of the end of a younger one.
+        let younger = http
+            .ask("POST", "auth/token/create", r#"{"ttl":"1h"}"#)
+            .await?;
+        let younger = Secret::new(younger.text("/auth/client_token")?);
+        bench
+            .cluster
+            .client()?
+            .revoke_token(&younger)
+            .await
+            .map_err(text)?;
+        bench.agent.has_said("ended in the cluster", 1).await?;
+        // At all nodes at once, so that they are full before the first renewal is due.
+        let nodes = bench.cluster.nodes.iter();
+        let _watches =
+            try_join_all(nodes.map(|node| take_all_streams(node.client_of(&token)))).await?;
         let ttl = Duration::from_secs(9);
         leases(&bench, 3, ttl, "miss").await?;
         outlive(&bench, 3, ttl).await?;
