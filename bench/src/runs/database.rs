@@ -48,9 +48,9 @@ pub struct Arguments {
     /// Fail when the last one of those that are due at once is gone later than so many seconds after
     #[arg(long, default_value_t = 120)]
     limit_seconds: u64,
-    /// Fail when the active node takes so many MiB more while the database is away; after that the
-    /// cache of the state comes on top
-    #[arg(long, default_value_t = 64)]
+    /// Fail when the active node takes so many MiB more than while the leases lived. Ending
+    /// them reads their records, so the default is the size of the state's cache
+    #[arg(long, default_value_t = STATE_CACHE_BYTES as u64 >> 20)]
     limit_mib: u64,
 }
 
@@ -73,6 +73,8 @@ const DROP_ALL: &str = "DO $$ DECLARE one name; done int := 0; BEGIN
     EXECUTE format('REASSIGN OWNED BY %I TO CURRENT_USER', one); EXECUTE format('DROP OWNED BY %I', one);
     EXECUTE format('DROP ROLE %I', one); done := done + 1; IF done % 32 = 0 THEN COMMIT; END IF;
     END LOOP; END $$";
+/// Waiting for the database costs no memory: this is room for noise.
+const WAITING_GROWTH_MIB_MAX: u64 = 8;
 /// Users of the database that is away while others are revoked.
 const OTHERS: usize = 100;
 /// Leases that each node is asked about.
@@ -311,9 +313,10 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
         milliseconds(ended),
         milliseconds(back.elapsed())
     );
-    // Ending the users reads all their records, which fills the cache of the state.
-    let (limit, cache) = (before + arguments.limit_mib, STATE_CACHE_BYTES as u64 >> 20);
-    match most <= limit && draining <= limit + cache {
+    if waited > queued + WAITING_GROWTH_MIB_MAX {
+        return Err("memory grew while the users waited".to_owned());
+    }
+    match most.max(draining) <= before + arguments.limit_mib {
         true => Ok(()),
         false => Err(format!("it took more than {} MiB", arguments.limit_mib)),
     }
