@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{LeaseError, LeaseInfo, ListLeases, credential::has_ended};
+use super::{LeaseError, LeaseInfo, ListLeases, entry::alive};
 use crate::{
-    barrier::NameChain,
+    barrier::{NameChain, TokenHash},
     state::{
-        CredentialQueue, CredentialRecord, Credentials, QueuedCredential, Row, Stage, key_of,
-        range_of, successor,
+        CredentialQueue, CredentialRecord, Credentials, Leases, QueuedCredential, Row, Stage,
+        key_of, range_of, successor,
     },
-    token::Permit,
+    token::{Context, Entry, Permit},
     types::{DisplayName, LeaseId, Ttl, limits::PAGE_ROWS_MAX},
 };
 
@@ -49,8 +49,21 @@ pub(super) fn find<A>(
     let is_own =
         row.value.token == *caller.hash() && caller.created_revision() < row.create_revision;
     let is_shown =
-        (permit.has_sudo() || is_own) && has_ended(context, &row.key, row.create_revision)?;
+        (permit.has_sudo() || is_own) && has_ended(context, &row.key, &mut BTreeMap::new())?;
     Ok(is_shown.then(|| info(row.value)))
+}
+
+/// Whether the lease of a credential has ended, by the rule that hides it from the living ones. Its row may stay much
+/// longer: until expiry or clean-up comes to it.
+fn has_ended(
+    context: Context<'_>,
+    key: &NameChain,
+    owners: &mut BTreeMap<TokenHash, Option<Entry>>,
+) -> Result<bool, LeaseError> {
+    match context.view.get::<Leases>(key)? {
+        Some(row) => Ok(alive(context, row, owners)?.is_none()),
+        None => Ok(true),
+    }
 }
 
 fn info(record: CredentialRecord) -> LeaseInfo {
@@ -85,9 +98,9 @@ pub(super) fn page(
     let rows = context.view.scan::<Credentials>((start, end), limit)?;
     let more = rows.last().filter(|_| rows.len() >= limit);
     let last = more.map(|row| row.key.clone());
-    let mut found = BTreeMap::new();
+    let (mut found, mut owners) = (BTreeMap::new(), BTreeMap::new());
     for row in rows {
-        if has_ended(context, &row.key, row.create_revision)? {
+        if has_ended(context, &row.key, &mut owners)? {
             found.insert(row.key, info(row.value));
         }
     }

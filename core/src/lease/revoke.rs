@@ -25,19 +25,20 @@ pub fn revoke(
     if permit.action.0.is_of_token() {
         return revoke_token(permit, random);
     }
-    let mut txn = Txn::default();
-    let lease = match resolve(permit, &permit.action.0) {
+    let (id, view) = (&permit.action.0, permit.context.view);
+    let row = match resolve(permit, id) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            return match ending::find(permit, &permit.action.0)? {
-                Some(_) => Ok(Plan { txn, response: () }),
-                None => Err(error),
-            };
+            ending::find(permit, id)?.ok_or(error)?;
+            // If expiry or clean-up hasn't come to it yet, it doesn't wait for them.
+            view.get::<Leases>(&view.barrier().name_chain(id.segments()))?
         }
-        lease => lease?,
+        lease => Some(lease?.row),
     };
-    let ended = Ended::new(EventKind::Revoked, permit.context.now);
-    let barrier = permit.context.view.barrier();
-    remove(barrier, &mut txn, &lease.row, ended);
+    let mut txn = Txn::default();
+    if let Some(row) = row {
+        let ended = Ended::new(EventKind::Revoked, permit.context.now);
+        remove(view.barrier(), &mut txn, &row, ended);
+    }
     Ok(Plan { txn, response: () })
 }
 

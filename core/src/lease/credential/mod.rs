@@ -12,7 +12,6 @@ pub(super) use ending::queue;
 pub use ending::{EndResult, is_needed, next_connection, next_ended, settle};
 pub(super) use making::max_ttl;
 pub use making::{Made, NewCredential, abandon, confirm, issue, lend_until_its_end};
-pub(super) use waiting::has_ended;
 pub use waiting::{EndOf, Pending, are_under, hurry, let_go, pending};
 
 use crate::{

@@ -59,8 +59,9 @@ pub fn are_under(view: &View<'_>, prefix: &NameChain) -> Result<bool, ReadError>
     Ok(!view.peek_ages::<Credentials>(range, 1)?.is_empty())
 }
 
-/// Whether the lease of a credential has ended: it isn't there any more, or waits for its clean-up.
-pub(in crate::lease) fn has_ended(
+/// Whether a commit has ended the lease of a credential: it was removed, or lies under a revoked prefix. That holds for
+/// all that a revocation waits for. Time alone isn't enough to let go of one: a renewal may be on its way.
+fn end_is_committed(
     context: Context<'_>,
     key: &NameChain,
     created: u64,
@@ -86,7 +87,7 @@ pub fn pending(context: Context<'_>, end: &EndOf) -> Result<Option<Pending>, Rea
                 };
                 start = successor(&key_of::<Credentials>(last));
                 for (key, created) in &page {
-                    if !has_ended(context, key, *created)? {
+                    if !end_is_committed(context, key, *created)? {
                         continue;
                     }
                     let row = view.glance::<Credentials>(key)?;
@@ -170,7 +171,7 @@ pub fn let_go(context: Context<'_>, prefix: &NameChain, limit: usize) -> Result<
         for row in &rows {
             let unsettled = row.value.unsettled_until;
             let is_settled = unsettled.is_none_or(|until| until <= context.now);
-            if is_settled && has_ended(context, &row.key, row.create_revision)? {
+            if is_settled && end_is_committed(context, &row.key, row.create_revision)? {
                 view.note::<Credentials>(&row.key);
                 forget(view, &mut txn, row);
                 gone += 1;

@@ -9,7 +9,7 @@ use crate::{
     state::{
         CredentialQueue, Credentials, MountRecord, Mounts, QueuedCredential, RoleTokenType, Stage,
     },
-    token::{Plan, due, expire},
+    token::{Plan, Target, due, expire},
     types::{Ttl, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 
@@ -170,13 +170,7 @@ fn a_credential_that_may_still_come_is_ended_once_more() {
     let (mut world, root, mount) = TestCluster::with_database(3);
     let owner = world.child(&root, "app");
     let id = world.issue(&owner, &mount);
-    let revoked = world.commit(|context, random| {
-        let caller = identify(context, &root)?;
-        let target = crate::token::Target::Id(owner.clone());
-        let permit = authorize(context, &caller, crate::token::Revoke(target))?;
-        crate::token::revoke(&permit, random)
-    });
-    revoked.unwrap();
+    world.revoke(&root, Target::Id(owner)).unwrap();
     let now = world.now;
     world.end_all(&EndResult::Gone(now));
     assert_eq!(
@@ -236,6 +230,36 @@ fn what_another_system_does_not_end_stays_visible() {
         None
     );
     assert_eq!(reason(world.lookup_lease(&root, &id)), "LEASE_NOT_FOUND");
+}
+
+/// Expiry and clean-up may be far behind, and after a restore expiry is held: the credential works all that time.
+///
+/// Planted bug: only what is queued, or lies under a revoked prefix, is shown. Caught: the list was empty.
+#[test]
+fn a_credential_is_seen_and_revoked_before_its_lease_is_cleared_away() {
+    for expires in [true, false] {
+        let (mut world, root, mount) = TestCluster::with_database(8);
+        let parent = world.child(&root, "root");
+        let [owner, stranger] = [&parent, &root].map(|above| world.child(above, "app"));
+        let id = world.made(&owner, &mount);
+        if expires {
+            world.wait("10m");
+        } else {
+            world.revoke(&root, Target::Id(parent)).unwrap();
+        }
+        assert_eq!(world.leases_of(&root, "db", 10), [id.text()]);
+        assert_eq!(world.lookup_lease(&root, &id).unwrap().ttl, Some(Ttl::ZERO));
+        assert!(world.lookup_lease(&stranger, &id).is_err());
+        assert!(world.revoke_lease(&stranger, &id).is_err());
+        assert!(world.ended().is_empty());
+
+        world.revoke_lease(&root, &id).unwrap();
+        assert_eq!(world.ended()[0].stage, Stage::Revoked);
+        assert_eq!(world.leases_of(&root, "db", 10), [id.text()]);
+        world.end_all(&EndResult::Gone(world.now));
+        world.settle();
+        assert_eq!(world.credential_rows(), (0, 0, 0));
+    }
 }
 
 #[test]
