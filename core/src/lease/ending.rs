@@ -53,8 +53,7 @@ pub(super) fn find<A>(
     Ok(is_shown.then(|| info(row.value)))
 }
 
-/// Whether the lease of a credential has ended, by the rule that hides it from the living ones. Its row may stay much
-/// longer: until expiry or clean-up comes to it.
+/// Whether a credential's lease is gone or no longer [`alive`]. Its row may stay until expiry or clean-up removes it.
 fn has_ended(
     context: Context<'_>,
     key: &NameChain,
@@ -95,9 +94,10 @@ pub(super) fn page(
     if let Some(after) = after {
         start = successor(&key_of::<Credentials>(after));
     }
-    let rows = context.view.scan::<Credentials>((start, end), limit)?;
-    let more = rows.last().filter(|_| rows.len() >= limit);
-    let last = more.map(|row| row.key.clone());
+    let rows = context
+        .view
+        .scan::<Credentials>((start, end.clone()), limit)?;
+    let last = context.view.last_key_if_more(&rows, end)?;
     let (mut found, mut owners) = (BTreeMap::new(), BTreeMap::new());
     for row in rows {
         if has_ended(context, &row.key, &mut owners)? {

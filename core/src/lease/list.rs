@@ -208,24 +208,15 @@ fn walk_all(
     if let Some(after) = after {
         start = successor(&key_of::<Leases>(after));
     }
-    let (mut last, mut owners) = (None, BTreeMap::new());
-    for row in context.view.scan::<Leases>((start, end.clone()), limit)? {
+    let rows = context.view.scan::<Leases>((start, end.clone()), limit)?;
+    let leases_to = context.view.last_key_if_more(&rows, end)?;
+    let mut owners = BTreeMap::new();
+    for row in rows {
         let key = row.key.clone();
-        last = Some(key.clone());
         if let Some(lease) = living_among(context, row, &mut owners)? {
             found.insert(key, LeaseInfo::new(lease, context.now));
         }
     }
-    // A page may be shorter than asked for where payloads are large: only an empty one
-    // tells the end.
-    let leases_to = match last {
-        None => None,
-        Some(last) => {
-            let rest = (successor(&key_of::<Leases>(&last)), end);
-            let more = !context.view.scan::<Leases>(rest, 1)?.is_empty();
-            Some(last).filter(|_| more)
-        }
-    };
     let mut next = match (others_to, leases_to) {
         (Some(one), Some(other)) => Some(one.min(other)),
         (one, other) => one.or(other),

@@ -29,7 +29,7 @@ pub fn revoke(
     let row = match resolve(permit, id) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             ending::find(permit, id)?.ok_or(error)?;
-            // If expiry or clean-up hasn't come to it yet, it doesn't wait for them.
+            // Its row may still be there. It is removed now, which queues the credential.
             view.get::<Leases>(&view.barrier().name_chain(id.segments()))?
         }
         lease => Some(lease?.row),

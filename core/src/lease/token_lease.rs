@@ -69,9 +69,8 @@ pub(super) fn page(
     if let Some(after) = after {
         start = successor(&key_of::<TokenLeases>(after));
     }
-    let rows = view.scan::<TokenLeases>((start, end), limit)?;
-    let more = rows.last().filter(|_| rows.len() >= limit);
-    let last = more.map(|row| row.key.clone());
+    let rows = view.scan::<TokenLeases>((start, end.clone()), limit)?;
+    let last = view.last_key_if_more(&rows, end)?;
     let mut found = BTreeMap::new();
     for row in rows {
         let token = live(context, &row.value)?;

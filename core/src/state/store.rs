@@ -31,7 +31,8 @@ pub trait Store: Send + Sync {
     /// One record.
     fn get(&self, key: &[u8]) -> Result<Option<Stored>, StoreError>;
 
-    /// The first `limit` records from `start` (inclusive) to `end` (exclusive), in order.
+    /// The first `limit` records from `start` (inclusive) to `end` (exclusive), in order. Where they are large it may
+    /// give fewer, but at least one.
     fn scan(
         &self,
         start: &[u8],

@@ -153,7 +153,7 @@ impl<'a> View<'a> {
         self.reads.borrow_mut().keys.insert(key);
     }
 
-    /// The first `limit` rows from `start` (inclusive) to `end` (exclusive). If there are
+    /// The first `limit` rows from `start` (inclusive) to `end` (exclusive), or fewer where they are large. If there are
     /// more, only what was looked at counts as read.
     pub fn scan<T: Table>(
         &self,
@@ -167,6 +167,22 @@ impl<'a> View<'a> {
         };
         self.reads.borrow_mut().ranges.push((start, read_to));
         self.rows(found)
+    }
+
+    /// The key of the last row of a page, if another row follows before `end`. The length of a page doesn't tell that where
+    /// rows are large. It doesn't count as read.
+    pub fn last_key_if_more<T: Table<Key: Clone>>(
+        &self,
+        page: &[Row<T>],
+        end: Bytes,
+    ) -> Result<Option<T::Key>, ReadError> {
+        let Some(last) = page.last() else {
+            return Ok(None);
+        };
+        let rest = self
+            .store
+            .scan(&successor(&key_of::<T>(&last.key)), &end, 1)?;
+        Ok((!rest.is_empty()).then(|| last.key.clone()))
     }
 
     /// Like [`Self::scan`], but doesn't count as read: for finding rows of which the plan

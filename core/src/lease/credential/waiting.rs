@@ -59,8 +59,8 @@ pub fn are_under(view: &View<'_>, prefix: &NameChain) -> Result<bool, ReadError>
     Ok(!view.peek_ages::<Credentials>(range, 1)?.is_empty())
 }
 
-/// Whether a commit has ended the lease of a credential: it was removed, or lies under a revoked prefix. That holds for
-/// all that a revocation waits for. Time alone isn't enough to let go of one: a renewal may be on its way.
+/// Whether a commit has ended the lease of a credential: it was removed, or lies under a revoked prefix. A revocation
+/// waits only for such leases. Running out of time doesn't count: a renewal may still commit.
 fn end_is_committed(
     context: Context<'_>,
     key: &NameChain,
