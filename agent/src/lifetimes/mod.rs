@@ -106,12 +106,13 @@ impl Lifetimes {
     pub fn forget_token(&self, accessor: &str) {
         let Parts { renewer, roster } = &*self.0.parts;
         roster.remove(accessor);
-        renewer.forget_all_of(&Renewable::NamedToken(accessor.to_owned()));
+        renewer.forget(&Renewable::NamedToken(accessor.to_owned()));
     }
 
     /// Keeps a lease no longer: it ends by its time.
     pub fn forget_lease(&self, lease_id: &str) {
-        self.0.parts.renewer.forget(lease_id);
+        let lease = Renewable::Lease(lease_id.to_owned());
+        self.0.parts.renewer.forget(&lease);
     }
 
     /// What happened next. With a token each of its leases is told as ended. Of each token and lease only the

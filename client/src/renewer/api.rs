@@ -120,10 +120,12 @@ impl RenewalApi for Cluster {
         match self.over_stream(message, limit).await {
             Err(error) if error.reason() == Some(TOO_MANY_STREAMS) => {
                 let (client, left) = (self.client(), end.saturating_duration_since(Instant::now()));
-                let answer = unary::exchange(&client, message, left).await;
-                // Another node may have room the next time.
-                client.prefer_next();
-                answer
+                let answer = unary::exchange(&client, message, left).await?;
+                // The client changes nodes only if this one is of no use: the next one may hang.
+                if !has_served(&answer) {
+                    client.prefer_next();
+                }
+                Ok(answer)
             }
             answer => answer,
         }
@@ -150,6 +152,15 @@ impl RenewalApi for Cluster {
         let answer = self.client().with_deadline(limit).lookup_self().await?;
         Ok(answer.ttl.map(life))
     }
+}
+
+/// Whether a node has renewed anything, or has said what is wrong with a lease.
+fn has_served(answer: &v1::KeepAliveResponse) -> bool {
+    let of_tokens = answer.tokens.iter().flat_map(|token| &token.results);
+    let mut leases = answer.results.iter().chain(of_tokens);
+    let mut tokens = answer.tokens.iter();
+    leases.any(|lease| lease.lease_duration.is_some() || lease.reason.starts_with("LEASE_"))
+        || tokens.any(|token| token.lease_duration.is_some())
 }
 
 /// A life as the contract has it, at most as long as the contract can say.

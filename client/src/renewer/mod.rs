@@ -165,11 +165,6 @@ impl Renewer {
         self.board.keep(lease_id.into(), None, terms)
     }
 
-    /// Keeps a lease no longer: it ends by its time.
-    pub fn forget(&self, lease_id: &str) {
-        self.board.forget(&Renewable::Lease(lease_id.to_owned()));
-    }
-
     /// Keeps another token than the client's own alive, by the same stream: the renewer acts for it.
     /// Where the client has no token, or no longer, the stream is opened by one that is kept so.
     /// `name` is the caller's own choice, such as its accessor. It is renewed before two thirds of its life
@@ -208,8 +203,8 @@ impl Renewer {
         self.board.hasten_leases_of(name);
     }
 
-    /// Keeps something no longer, and with a token its leases.
-    pub fn forget_all_of(&self, kept: &Renewable) {
+    /// Keeps something no longer, and with a token its leases: they end by their time.
+    pub fn forget(&self, kept: &Renewable) {
         self.board.forget(kept);
     }
 
