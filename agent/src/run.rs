@@ -140,29 +140,7 @@ async fn run_logged(
         writing: JoinSet::new(),
     };
 
-    // Each part begins here.
-    if let Some(auto_auth) = &config.auto_auth {
-        let sinks = Server::new(&auto_auth.sinks, issued).map_err(RunError::Sink)?;
-        parts.writing.spawn(until(stop.clone(), async move {
-            sinks.run(once).await;
-            Ok(())
-        }));
-        let handler = Handler {
-            method: auto_auth.method.clone(),
-            sinks: auto_auth.sinks.clone(),
-            clients: clients.clone(),
-            sessions: publish_session.clone(),
-            issued: issue,
-        };
-        parts.serving.spawn(until(stop.clone(), async move {
-            match handler.run().await {
-                Ok(never) => match never {},
-                Err(problem) => Err(RunError::Auth(problem)),
-            }
-        }));
-    }
-
-    let proxy = Proxy::new(&config.proxy, clients, sessions.clone(), metrics);
+    let proxy = Proxy::new(&config.proxy, clients.clone(), sessions.clone(), metrics);
     let proxy = proxy.map_err(|source| RunError::Io {
         what: "starting the cache".to_owned(),
         source,
@@ -176,6 +154,28 @@ async fn run_logged(
         serving.await;
         Ok(())
     });
+
+    // The agent listens before it logs in: a failed bind wastes no secret id, and whoever sees the token can connect.
+    if let Some(auto_auth) = &config.auto_auth {
+        let sinks = Server::new(&auto_auth.sinks, issued).map_err(RunError::Sink)?;
+        parts.writing.spawn(until(stop.clone(), async move {
+            sinks.run(once).await;
+            Ok(())
+        }));
+        let handler = Handler {
+            method: auto_auth.method.clone(),
+            sinks: auto_auth.sinks.clone(),
+            clients,
+            sessions: publish_session.clone(),
+            issued: issue,
+        };
+        parts.serving.spawn(until(stop.clone(), async move {
+            match handler.run().await {
+                Ok(never) => match never {},
+                Err(problem) => Err(RunError::Auth(problem)),
+            }
+        }));
+    }
 
     let runs_program = config.template.exec.is_some();
     let (publish_templates, templates) = watch::channel(config.template.clone());

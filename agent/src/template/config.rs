@@ -321,11 +321,8 @@ fn settings(section: Section, warnings: &mut Vec<String>) -> Result<Settings, Co
 
 fn exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, ConfigError> {
     let mut section = section.with(&keys::EXEC);
-    let words = |value: &Value| match &value.kind {
-        NodeKind::List(..) => texts(value),
-        _ => words(value),
-    };
-    let command = value(section.parse("command", words)?).unwrap_or_default();
+    // It has to be a list: a shell in between would take the program's signals, and its end would pass for the program's.
+    let command = value(section.parse("command", texts)?).unwrap_or_default();
     if command.is_empty() {
         return Err(section.error("command", "is needed: a list of program and arguments"));
     }

@@ -370,6 +370,7 @@ fn stanzas_say_what_is_wrong_with_them() {
             "is no signal",
         ),
         ("exec { command = [\"a\"] }".to_owned(), "env_template"),
+        ("exec { command = \"a\" }".to_owned(), "must be a list"),
         (
             "template_config { lease_renewal_threshold = 2 }".to_owned(),
             "between 0 and 1",
