@@ -3,10 +3,10 @@
 
 use serde_json::{Value, json};
 
-use super::annotation::{Annotations, Refusal};
 use super::config::BY_TOKEN;
 use super::pod::list;
 use super::table;
+use super::values::{Annotations, Refusal};
 
 /// Where a token is that no container of the pod has.
 const FOLDER: &str = "/var/run/secrets/vault.hashicorp.com/serviceaccount";

@@ -1,8 +1,5 @@
-//! What an annotation is, and what a pod says by them.
+//! What an annotation is, and which values it takes.
 
-use std::collections::BTreeMap;
-
-use serde_json::{Map, Value};
 use tenure_edge::config::parse_duration;
 
 use super::table::ALL;
@@ -157,7 +154,7 @@ impl Annotation {
 
     /// The annotation that a name means, and what follows on it. The longest counts:
     /// `agent-inject-template-file-a` is no template with the name `file-a`.
-    fn find(name: &str) -> Option<(&'static Self, Option<&str>)> {
+    pub(super) fn find(name: &str) -> Option<(&'static Self, Option<&str>)> {
         let whole = |one: &&Self| one.name == name && matches!(one.form, Form::One | Form::Either);
         if let Some(one) = ALL.iter().find(whole) {
             return Some((one, None));
@@ -201,7 +198,7 @@ impl Takes {
 }
 
 /// As Go reads it, and so Vault.
-fn flag(value: &str) -> Option<bool> {
+pub(super) fn flag(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "1" | "t" | "true" => Some(true),
         "0" | "f" | "false" => Some(false),
@@ -215,198 +212,4 @@ fn is_quantity(value: &str) -> bool {
     let unit = value.strip_prefix(digits).unwrap_or_default();
     let is_number = digits.parse::<f64>().is_ok_and(|number| number >= 0.0);
     is_number && ["", "m", "k", "M", "G", "T", "Ki", "Mi", "Gi", "Ti"].contains(&unit)
-}
-
-/// Why a pod is refused: what is wrong with which annotation.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("annotation {annotation}: {problem}")]
-pub struct Refusal {
-    annotation: String,
-    problem: String,
-}
-
-/// What counts for pods that say nothing: the flags of `tenure agent-inject`.
-#[derive(Clone, Debug, Default)]
-pub struct Defaults(BTreeMap<&'static str, String>);
-
-impl Defaults {
-    /// Sets one. An empty value counts as none.
-    ///
-    /// # Errors
-    /// The annotation wouldn't take this value.
-    pub fn set(&mut self, annotation: &Annotation, value: &str) -> Result<(), String> {
-        if !value.is_empty() {
-            annotation.takes.check(value)?;
-            self.0.insert(annotation.name, value.to_owned());
-        }
-        Ok(())
-    }
-
-    fn get(&self, annotation: &Annotation) -> Option<&str> {
-        self.0.get(annotation.name).map(String::as_str)
-    }
-}
-
-/// What a pod says, each value being of its kind.
-#[derive(Debug)]
-pub struct Annotations<'a> {
-    given: BTreeMap<(&'static str, Option<&'a str>), (&'a str, &'a str)>,
-    defaults: &'a Defaults,
-}
-
-/// Whether the pod asks for an agent and has none yet.
-pub(super) fn asks(annotations: &Map<String, Value>) -> Result<bool, Refusal> {
-    let find = |name: &str| {
-        let full = PREFIXES.iter().map(move |prefix| format!("{prefix}{name}"));
-        full.filter_map(|full| Some((annotations.get(&full)?.as_str()?, full)))
-            .filter(|(value, _)| !value.is_empty())
-            .collect::<Vec<_>>()
-    };
-    if find(super::table::STATUS.name)
-        .iter()
-        .any(|(value, _)| *value == "injected")
-    {
-        return Ok(false);
-    }
-    let mut asks = false;
-    for (value, annotation) in find(super::table::INJECT.name) {
-        asks |= flag(value).ok_or_else(|| Refusal {
-            annotation,
-            problem: format!("{value:?} is not true or false"),
-        })?;
-    }
-    Ok(asks)
-}
-
-impl<'a> Annotations<'a> {
-    /// Reads those of a pod. What does nothing is a warning.
-    pub(super) fn read(
-        annotations: &'a Map<String, Value>,
-        defaults: &'a Defaults,
-        warnings: &mut Vec<String>,
-    ) -> Result<Self, Refusal> {
-        let mut given = BTreeMap::new();
-        for (full, value) in annotations {
-            let mut prefixes = PREFIXES.iter();
-            let Some(name) = prefixes.find_map(|prefix| full.strip_prefix(prefix)) else {
-                continue;
-            };
-            let refusal = |problem: String| Refusal {
-                annotation: full.clone(),
-                problem,
-            };
-            let value = value.as_str().ok_or_else(|| refusal("is no text".into()))?;
-            let Some((annotation, part)) = Annotation::find(name) else {
-                warnings.push(format!("annotation {full} is not known, and does nothing"));
-                continue;
-            };
-            if value.is_empty() {
-                continue;
-            }
-            match annotation.foreign {
-                None => {}
-                Some(Foreign::Ignored(why)) => {
-                    warnings.push(format!("annotation {full} does nothing: {why}"));
-                    continue;
-                }
-                Some(Foreign::RefusedUnless(good, _)) if value == good => continue,
-                Some(Foreign::RefusedUnless(_, why)) => return Err(refusal(why.into())),
-            }
-            annotation.takes.check(value).map_err(refusal)?;
-            let before = given.insert((annotation.name, part), (full.as_str(), value));
-            if let Some((other, _)) = before.filter(|(_, other)| *other != value) {
-                return Err(refusal(format!("says something else than {other}")));
-            }
-        }
-        Ok(Self { given, defaults })
-    }
-
-    /// What the pod says, or else the flags do. None: the agent's own default counts.
-    pub(super) fn chosen(&self, annotation: &Annotation) -> Option<&str> {
-        let own = self.own(annotation, None);
-        own.or_else(|| self.defaults.get(annotation))
-    }
-
-    /// The value that counts; empty if there is none.
-    pub(super) fn text(&self, annotation: &Annotation) -> &str {
-        self.chosen(annotation).unwrap_or(annotation.default)
-    }
-
-    /// The same where an empty one means nothing.
-    pub(super) fn some(&self, annotation: &Annotation) -> Option<&str> {
-        Some(self.text(annotation)).filter(|text| !text.is_empty())
-    }
-
-    /// Whether it is true.
-    pub(super) fn flag(&self, annotation: &Annotation) -> bool {
-        flag(self.text(annotation)) == Some(true)
-    }
-
-    /// Its number.
-    pub(super) fn count(&self, annotation: &Annotation) -> u32 {
-        self.text(annotation).parse().unwrap_or_default()
-    }
-
-    /// What the pod itself says of this secret, or without a name.
-    pub(super) fn own(&self, annotation: &Annotation, name: Option<&str>) -> Option<&'a str> {
-        self.given
-            .get(&(annotation.name, name))
-            .map(|(_, value)| *value)
-    }
-
-    /// The same, or else what counts for all.
-    pub(super) fn of(&self, annotation: &Annotation, name: &str) -> &str {
-        let own = self.own(annotation, Some(name));
-        own.unwrap_or_else(|| self.text(annotation))
-    }
-
-    /// Whether it is true for this secret.
-    pub(super) fn flag_of(&self, annotation: &Annotation, name: &str) -> bool {
-        flag(self.of(annotation, name)) == Some(true)
-    }
-
-    /// All names behind an annotation, with their values.
-    pub(super) fn named(
-        &self,
-        annotation: &Annotation,
-    ) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let name = annotation.name;
-        self.given
-            .iter()
-            .filter(move |((one, _), _)| *one == name)
-            .filter_map(|((_, part), (_, value))| Some(((*part)?, *value)))
-    }
-
-    /// Annotations that speak of secrets, as they are written, with their names of secrets.
-    pub(super) fn of_secrets(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let is_one = |name: &str| {
-            let mut all = ALL.iter().filter(|one| one.name == name);
-            all.any(|one| matches!(one.form, Form::Each | Form::Either))
-        };
-        self.given
-            .iter()
-            .filter(move |((name, _), _)| is_one(name))
-            .filter_map(|((_, part), (full, _))| Some((*full, (*part)?)))
-    }
-
-    /// A refusal that names the annotation as the pod writes it.
-    pub(super) fn refuse(
-        &self,
-        annotation: &Annotation,
-        name: Option<&str>,
-        problem: impl Into<String>,
-    ) -> Refusal {
-        let given = self.given.get(&(annotation.name, name));
-        let full = given.map_or_else(
-            || {
-                let part = name.map(|name| format!("-{name}")).unwrap_or_default();
-                format!("{}{}{part}", PREFIXES[0], annotation.name)
-            },
-            |(full, _)| (*full).to_owned(),
-        );
-        Refusal {
-            annotation: full,
-            problem: problem.into(),
-        }
-    }
 }

@@ -3,10 +3,11 @@
 use serde_json::{Map, Value, json};
 
 use super::account::AccountToken;
-use super::annotation::{Annotation, Annotations, Refusal};
+use super::annotation::Annotation;
 use super::pod::{HOME, Role};
 use super::secrets::{self, SecretFile};
 use super::table;
+use super::values::{Annotations, Refusal};
 
 /// Writes it for the init container, which ends when all files are there, or for the sidecar.
 pub(super) fn write(

@@ -6,9 +6,10 @@ use json_patch::{Patch, PatchOperation};
 use serde_json::{Value, json};
 
 use super::account::AccountToken;
-use super::annotation::{Annotation, Annotations, Refusal};
+use super::annotation::Annotation;
 use super::pod::{HOME, Role, list};
 use super::secrets::SecretFile;
+use super::values::{Annotations, Refusal};
 use super::{config, table};
 use crate::limits::{CONTAINER_PATCH_DEPTH_MAX, CONTAINER_PATCH_STEPS_MAX};
 

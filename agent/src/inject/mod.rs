@@ -4,7 +4,7 @@
 //! [`review`] is a function of the request and the defaults alone; `server` lets an API server call it.
 //!
 //! ```text
-//!   AdmissionReview → annotation (what the pod says) → secrets, account → config, container → pod → patch
+//!   AdmissionReview → values (what the pod says) → secrets, account → config, container → pod → patch
 //! ```
 
 mod account;
@@ -15,6 +15,7 @@ mod pod;
 mod secrets;
 mod server;
 pub mod table;
+pub mod values;
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +25,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use self::annotation::{Annotations, Defaults, Refusal};
+use self::values::{Annotations, Defaults, Refusal};
 use crate::limits::{WARNING_CHARS_MAX, WARNINGS_MAX};
 
 pub use server::{InjectorError, InjectorOptions, serve};
@@ -114,7 +115,7 @@ fn patch(
     let pod = &request.object;
     let none = Map::new();
     let annotations = pod["metadata"]["annotations"].as_object().unwrap_or(&none);
-    if !annotation::asks(annotations)? {
+    if !values::asks(annotations)? {
         return Ok(None);
     }
     let annotations = Annotations::read(annotations, defaults, warnings)?;

@@ -3,8 +3,9 @@
 
 use serde_json::{Value, json};
 
-use super::annotation::{Annotations, PREFIXES, Refusal};
+use super::annotation::PREFIXES;
 use super::secrets::{self, SecretFile};
+use super::values::{Annotations, Refusal};
 use super::{account, container, table};
 
 /// The agent's home: token and process id, in memory.

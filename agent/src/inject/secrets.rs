@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::annotation::{Annotations, Refusal};
 use super::table;
+use super::values::{Annotations, Refusal};
 
 /// Largest mode of a file.
 const MODE_MAX: u32 = 0o777;

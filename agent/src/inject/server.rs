@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::annotation::Defaults;
 use super::review;
+use super::values::Defaults;
 use crate::limits::{REVIEW_BYTES_MAX, REVIEW_MS_MAX};
 use crate::proxy::http_status;
 

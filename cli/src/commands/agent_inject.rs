@@ -4,7 +4,8 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
-use tenure_agent::inject::annotation::{Defaults, Takes};
+use tenure_agent::inject::annotation::Takes;
+use tenure_agent::inject::values::Defaults;
 use tenure_agent::inject::{InjectorOptions, serve, table};
 use tenure_edge::config::{LogConfig, LogFormat, LogLevel};
 

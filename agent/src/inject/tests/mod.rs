@@ -8,7 +8,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use super::annotation::{Defaults, PREFIXES};
+use super::annotation::PREFIXES;
+use super::values::Defaults;
 use super::{review, table};
 
 const REVIEW: &str = include_str!("review.json");
