@@ -96,7 +96,7 @@ fn others(index: usize) -> [usize; 2] {
     [(index + 1) % 3, (index + 2) % 3]
 }
 
-/// Runs one test: `name` is the path of its function, so that a failure can be replayed.
+/// Runs one test: `name` is the path of its function, or the beginning of that.
 fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
     let scenario = Scenario::new(name);
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -108,8 +108,8 @@ fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
         .block_on(async { tokio::time::timeout(BOUND, body(&scenario)).await });
     match ended {
         Ok(Ok(())) => {}
-        Ok(Err(reason)) => panic!("{reason}"),
-        Err(_) => panic!("not over after {BOUND:?}"),
+        Ok(Err(reason)) => scenario.fail(reason),
+        Err(_) => scenario.fail(format!("not over after {BOUND:?}")),
     }
 }
 

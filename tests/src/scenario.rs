@@ -29,12 +29,12 @@ pub struct Scenario {
     pub seed: u64,
     dir: PathBuf,
     began: Instant,
+    failure: Option<String>,
     _turn: MutexGuard<'static, ()>,
 }
 
 impl Scenario {
-    /// Starts a scenario. `name` is the name of the test function, so that the printed
-    /// command replays it.
+    /// Starts a scenario. `name` stands before all that it says, and in the name of its folder.
     pub fn new(name: &str) -> Self {
         let turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let seed = std::env::var("TENURE_FAULT_SEED")
@@ -68,6 +68,7 @@ impl Scenario {
             seed,
             dir,
             began: Instant::now(),
+            failure: None,
             _turn: turn,
         }
     }
@@ -85,6 +86,11 @@ impl Scenario {
     /// A generator from its seed.
     pub fn random(&self) -> Random {
         Random::new(self.seed)
+    }
+
+    /// Fails the test. The reason is said again behind the logs, where the end of a long output shows it.
+    pub fn fail(mut self, reason: String) -> ! {
+        panic!("{}", self.failure.insert(reason))
     }
 
     /// Says something about the run, with the time since its start.
@@ -113,16 +119,22 @@ impl Drop for Scenario {
         for path in logs.iter().rev().take(4).rev() {
             eprint!("{}", tail(path, 25));
         }
+        if let Some(reason) = self.failure.as_ref().and_then(|text| text.lines().next()) {
+            eprintln!("reason: {reason}");
+        }
+        // The thread of a test bears its full name, unless all tests run on the main one.
+        let thread = std::thread::current();
+        let test = thread.name().filter(|name| *name != "main");
         eprintln!(
             "{} FAILED: seed {}; its folder is kept: {}\nreplay: TENURE_FAULT_SEED={} \
-             TENURE_FAULT_SCALE={} cargo test -p tenure-tests --test {} {} -- --exact --nocapture",
+             TENURE_FAULT_SCALE={} cargo test -p tenure-tests --test {} {} -- --nocapture",
             self.name,
             self.seed,
             self.dir.display(),
             self.seed,
             scale(),
             self.binary,
-            self.name,
+            test.unwrap_or(&self.name),
         );
     }
 }
