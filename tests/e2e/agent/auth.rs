@@ -106,6 +106,41 @@ fn an_agent_stays_logged_in_whatever_happens() {
     });
 }
 
+/// As its token nears expiry, the agent reads the file again. Finding the same token must not make it loop ever faster.
+#[test]
+fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
+    run("agent::auth::a_token_file_is_read", async |scenario| {
+        let cluster = three(scenario).await?;
+        let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
+        let (file, sink) = (scenario.dir().join("own"), scenario.dir().join("token"));
+        let mut give = async |ttl: &str| {
+            let wish = json!({"ttl": ttl, "renewable": false, "policies": ["default"]}).to_string();
+            let made = http.ask("POST", "auth/token/create", &wish).await?;
+            let token = made.text("/auth/client_token")?;
+            std::fs::write(&file, &token).map_err(text)?;
+            Ok::<_, String>(token)
+        };
+        let first = give("8s").await?;
+        let config = r#"auto_auth {
+          method "token_file" { min_backoff = "1s" config = { token_file_path = "own" } }
+          sink "file" { config = { path = "token" } }
+        }"#;
+        let agent = Agent::start(scenario, &cluster, "agent", config)?;
+        agent.has_said("error authenticating", 1).await?;
+        let log = agent.log()?;
+        let count = |said| log.matches(said).count();
+        let counts = (count("authentication successful"), count("token written"));
+        ensure(matches!(counts, (1..=10, 1)), || {
+            format!("read and written {counts:?} times")
+        })?;
+        let second = give("1h").await?;
+        ensure(content_but(&sink, &first).await? == second, || {
+            "the sink has another token".into()
+        })?;
+        agent.stop()
+    });
+}
+
 /// Starts an agent that logs in, writes its token and ends, and gives at which path the token was made.
 async fn made_at(
     scenario: &Scenario,

@@ -7,6 +7,7 @@ use std::process::Command;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use tenure_agent::limits::REVIEW_BYTES_MAX;
 use tenure_client::Secret;
 use tenure_tests::server_cluster::{
     Outcome, SOON, ServerCluster, may_make_networks, tenure_binary, until,
@@ -99,6 +100,9 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
     let patch: json_patch::Patch = serde_json::from_slice(&patch).map_err(text)?;
     let mut pod = review["request"]["object"].take();
     json_patch::patch(&mut pod, &patch).map_err(text)?;
+    let too_large = " ".repeat(REVIEW_BYTES_MAX + 1);
+    let answer = http.send("POST", "/mutate", json, &too_large).await?;
+    answer.must_be(413)?;
     webhook.terminate();
     let end = webhook.wait_exit(SOON)?;
     ensure(end.success(), || format!("the webhook ended with {end}"))?;

@@ -47,7 +47,7 @@ async fn outlive(bench: &Bench, count: usize, ttl: Duration) -> Outcome<()> {
 fn leases_live_through_the_death_of_the_active_node() {
     run("agent::renewal::leases_live_through", async |scenario| {
         let (count, ttl) = match scale() {
-            1 => (500, Duration::from_secs(15)),
+            1 => (500, Duration::from_secs(24)),
             _ => (10_000, Duration::from_secs(60)),
         };
         let mut bench = Bench::new(scenario).await?;
@@ -148,7 +148,7 @@ fn no_service_loses_anything_by_sharing_an_agent() {
             .must_be(200)?;
 
         // Without sudo a prefix ends the caller's own leases alone.
-        let ttl = Duration::from_secs(6);
+        let ttl = Duration::from_secs(8);
         leases(&bench, 3, ttl, "miss").await?;
         http.ask("POST", "sys/leases/revoke-prefix/app", "")
             .await?

@@ -1,14 +1,11 @@
 //! Users that are being made, renewed or ended when something breaks off.
 
-use std::time::Duration;
-
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
 
 use super::*;
 use crate::run;
 
-/// The process of the database that makes or changes a user now, and takes two seconds for it.
+/// The process of the database that makes or changes a user now, and takes some seconds for it.
 pub(super) async fn making(database: &Postgres) -> Outcome<String> {
     let asked =
         "SELECT pid FROM pg_stat_activity WHERE usename = 'admin' AND wait_event = 'PgSleep'";
@@ -30,13 +27,11 @@ fn who_goes_away_leaves_no_user() {
         let root = cluster.root();
         // The caller hangs up.
         let mut caller = Http::to(&cluster, 1, root.expose()).await?;
-        let asked = timeout(
-            Duration::from_secs(1),
-            caller.ask("GET", "db/creds/slow", ""),
-        );
-        ensure(asked.await.is_err(), || "it was too quick".into())?;
+        let pid = tokio::select! {
+            answer = caller.ask("GET", "db/creds/slow", "") => return Err(format!("it was too quick: {answer:?}")),
+            pid = making(&database) => pid?,
+        };
         drop(caller);
-        let pid = making(&database).await?;
         until("the user is made", BOUND, async || {
             let asked = format!(
                 "SELECT 1 FROM pg_stat_activity WHERE pid = {pid} AND wait_event = 'PgSleep'"
@@ -189,8 +184,8 @@ fn a_renewal_that_breaks_off_keeps_no_user() {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let slow = json!({
             "creation_statements": CREATION,
-            "renew_statements": "ALTER ROLE \"{{name}}\" LOGIN VALID UNTIL '{{expiration}}'; SELECT pg_sleep(2)",
-            "default_ttl": "10s",
+            "renew_statements": "ALTER ROLE \"{{name}}\" LOGIN VALID UNTIL '{{expiration}}'; SELECT pg_sleep(4)",
+            "default_ttl": "15s",
             "max_ttl": "2h",
         });
         role(&mut http, "renewed", slow).await?;
@@ -229,7 +224,7 @@ fn an_end_that_breaks_off_is_finished_by_the_next_node() {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let slow = json!({
             "creation_statements": CREATION,
-            "revocation_statements": "SELECT pg_sleep(2); DROP ROLE \"{{name}}\"",
+            "revocation_statements": "SELECT pg_sleep(4); DROP ROLE \"{{name}}\"",
         });
         role(&mut http, "ended", slow).await?;
         let user = User::of(&http.ask("GET", "db/creds/ended", "").await?)?;

@@ -180,6 +180,7 @@ fn a_database_that_is_away_holds_up_no_other_one() {
                 let answer = http.ask("GET", path, "").await?.must_be(200)?;
                 leases.push(User::of(&answer)?.lease);
             }
+            ensure(away.users()?.len() == 30, || "they weren't made".into())?;
             away.stop()?;
             // It says that some aren't gone yet, and why.
             let revoked = http.ask("POST", "sys/leases/revoke-prefix/db", "").await?;
@@ -192,7 +193,6 @@ fn a_database_that_is_away_holds_up_no_other_one() {
             no_user_is_left(&database).await?;
             scenario.say("all of the one database are gone while the other one is away");
             away.resume()?;
-            ensure(away.users()?.len() == 30, || "they were there".into())?;
             no_user_is_left(&away).await?;
             no_lease_is_left(&mut http).await
         },

@@ -44,7 +44,7 @@ impl User {
     }
 }
 
-/// Three nodes and a database, which they know: the roles `app`, with these times, and `slow`, whose users take two
+/// Three nodes and a database, which they know: the roles `app`, with these times, and `slow`, whose users take four
 /// seconds to make.
 async fn with_database(
     scenario: &Scenario,
@@ -59,7 +59,7 @@ async fn with_database(
     let mounted = http.ask("POST", "sys/mounts/db", r#"{"type":"database"}"#);
     mounted.await?.must_be(204)?;
     connect(&mut http, "pg", &database).await?;
-    let slow = format!("{CREATION}; SELECT pg_sleep(2)");
+    let slow = format!("{CREATION}; SELECT pg_sleep(4)");
     for (role, statements) in [("app", CREATION), ("slow", slow.as_str())] {
         let role_of = json!({
             "db_name": "pg",
