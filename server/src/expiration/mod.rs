@@ -99,8 +99,8 @@ pub fn start(on: Expiration, end: CancellationToken) {
 }
 
 /// Since when the manager is held: a restored state may hold leases whose credentials were
-/// renewed, or ended, since it was saved. No lease and no token is cleared away until an operator says
-/// so; use is refused as ever. Old events and kept answers go all the same, and quotas count.
+/// renewed, or ended, since it was saved. What has expired isn't cleared away until an operator says
+/// so; use is refused as ever. What is revoked, old events and kept answers go all the same, and quotas count.
 ///
 /// # Errors
 /// The state can't be read.
@@ -263,7 +263,7 @@ impl Manager<'_> {
             false => problems.clear(HELD),
             true => problems.set(
                 HELD,
-                "Expiration is held since a restore: what has ended is refused, but not cleared away until \
+                "Expiration is held since a restore: what has expired is refused, but not cleared away until \
                  an operator resumes expiration.",
             ),
         }

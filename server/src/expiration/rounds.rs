@@ -45,14 +45,15 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// Whether it has its turns while the manager is held, or isn't: after a restore all is held
-    /// that clears away tokens, leases or what is to be known of their end.
+    /// Whether it has its turns while the manager is held, or isn't. After a restore what time has ended is held: it may
+    /// have been renewed since. A revocation is final, and credentials in other systems end only by its clean-up.
     pub(super) fn has_turns(self, held: bool) -> bool {
         match self {
-            Self::Events | Self::Quotas => true,
+            Self::Expiry | Self::Trim | Self::OldPaths => !held,
             // Else they go with all that is due.
             Self::Answers => held,
-            _ => !held,
+            Self::Tokens | Self::Prefixes | Self::CleanupQueue | Self::Markers => true,
+            Self::Events | Self::Quotas => true,
         }
     }
 }
@@ -350,12 +351,24 @@ mod tests {
 
     /// Planted bug: a held manager that does nothing at all. Caught in `tests/e2e/backup`.
     #[test]
-    fn what_grows_or_counts_is_not_held() {
+    fn only_what_time_has_ended_is_held() {
+        use Kind::{Answers, CleanupQueue, Events, Markers, Prefixes, Quotas, Tokens};
         let rounds = Rounds::default();
         let goes_on: Vec<_> = (rounds.order())
             .filter(|kind| kind.has_turns(true))
             .collect();
-        assert_eq!(goes_on, [Kind::Events, Kind::Quotas, Kind::Answers]);
+        assert_eq!(
+            goes_on,
+            [
+                Tokens,
+                Prefixes,
+                CleanupQueue,
+                Markers,
+                Events,
+                Quotas,
+                Answers
+            ]
+        );
         let mut idle = rounds.order().filter(|kind| !kind.has_turns(false));
         assert_eq!((idle.next(), idle.next()), (Some(Kind::Answers), None));
     }

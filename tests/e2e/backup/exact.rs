@@ -8,6 +8,9 @@ use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, 
 use super::{keep, kept, records, restore, save, state};
 use crate::{ensure, keys, make, run, seconds, start, streams, text, three, wish};
 
+/// The tables of what revoked tokens have left to clean up: tombstones, and the queue.
+const PENDING: [[u8; 2]; 2] = [[2, 19], [2, 53]];
+
 struct Ledger {
     live: Vec<Secret>,
     revoked: Secret,
@@ -26,6 +29,15 @@ async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
     let (child, _) = make(&cluster.node(0)?.client_of(&revoked), wish("child")).await?;
     cluster.node(0)?.accepts(&child).await?;
     root.revoke_token(&revoked).await.map_err(text)?;
+    // Clean-up would go on after a restore, and change the state before it is compared.
+    until("the revoked tree is cleared away", SOON, async || {
+        let now = state(&root).await?;
+        let is_pending = now
+            .keys()
+            .any(|key| PENDING.iter().any(|table| key.starts_with(table)));
+        ensure(!is_pending, || "something is left".into())
+    })
+    .await?;
     let request = GrantLeaseRequest {
         path: "ledger/one".to_owned(),
         payload: b"payload".to_vec(),

@@ -1,4 +1,4 @@
-//! After a restore nothing that has ended is cleared away until an operator says so; its use is
+//! After a restore nothing that has expired is cleared away until an operator says so; its use is
 //! refused all along.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Users that a restored state knows nothing of.
+//! Users after a restore, while expiration is held and once it is resumed.
 
 use super::*;
 use crate::backup::{restore, save};
@@ -28,5 +28,55 @@ fn no_user_is_left_that_a_snapshot_does_not_know() {
             }
         })
         .await
+    });
+}
+
+/// Planted bug: clean-up is held with expiry. Caught: the user of a revoked tree stayed.
+#[test]
+fn revocations_end_users_while_expiration_is_held() {
+    run("database::restored::revocations_end", async |scenario| {
+        let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
+        let (root, client) = (cluster.root(), cluster.client()?);
+        let file = save(&client).await?;
+        restore(&client, &file, false).await.map_err(text)?;
+        cluster.wait_active().await?;
+        for revoke in [
+            "auth/token/revoke",
+            "auth/token/revoke-orphan",
+            "sys/leases/revoke-prefix/auth/token/create",
+            "sys/leases/revoke-prefix/db",
+        ] {
+            let create = async |http: &mut Http| {
+                let made = http.ask("POST", "auth/token/create", r#"{"ttl":"1h"}"#);
+                made.await?.text("/auth/client_token")
+            };
+            let token = create(&mut http).await?;
+            // A token with a child leaves work for clean-up.
+            create(http.with(&token)).await?;
+            User::of(&http.ask("GET", "db/creds/app", "").await?)?;
+            let body = match revoke.starts_with("auth") {
+                true => json!({ "token": token }).to_string(),
+                false => String::new(),
+            };
+            let revoked = http.with(root.expose()).ask("POST", revoke, &body).await?;
+            revoked.must_be(204)?;
+            no_user_is_left(&database).await?;
+            scenario.say(format!("{revoke} has ended the user"));
+        }
+
+        // What expires stays, and is seen, until somebody revokes it.
+        let short = json!({"creation_statements": CREATION, "default_ttl": "2s"});
+        role(&mut http, "short", short).await?;
+        let user = User::of(&http.ask("GET", "db/creds/short", "").await?)?;
+        until("the lease is shown as ended", BOUND, async || {
+            let lease = client.lookup_lease(&user.lease).await.map_err(text)?;
+            ensure(lease.expire_time.is_none(), || "it lives".into())
+        })
+        .await?;
+        ensure(database.users()? == [user.name], || "it wasn't held".into())?;
+        client.revoke_lease(&user.lease).await.map_err(text)?;
+        ensure(database.users()?.is_empty(), || {
+            "the user has outlived its revocation".into()
+        })
     });
 }

@@ -205,7 +205,7 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
     let output = &args.common.output;
     output.show(&report, context.env, context.console)?;
     context.console.error(
-        "The snapshot is restored. Expiration is held: nothing that has ended is cleared away \
+        "The snapshot is restored. Expiration is held: nothing that has expired is cleared away \
          until you run `tenure operator expiration resume`. Don't run it while another cluster still uses the \
          databases and accounts of the snapshot: it ends users there and changes passwords.",
     );
