@@ -81,7 +81,7 @@ impl Handler {
             let begun = Instant::now();
             match login {
                 // `token_file` may give the same token again: the sinks have it, and the file is read once per `min_backoff`.
-                Login::Held(token) if self.is_in_force(&token.session) => {
+                Login::Held(token) if self.is_issued(&token.session) => {
                     self.sessions.send_replace(Some(Arc::clone(&token.session)));
                     old = self.hold(token).await;
                     sleep(min.saturating_sub(begun.elapsed())).await;
@@ -189,11 +189,12 @@ impl Handler {
         Some(Token::found(holder, found))
     }
 
-    fn is_in_force(&self, session: &Session) -> bool {
-        let in_force = self.sessions.borrow();
-        in_force
+    /// Whether the sinks were given this token last. The session doesn't tell: it is withdrawn a moment before its end.
+    fn is_issued(&self, session: &Session) -> bool {
+        let issued = self.issued.borrow();
+        issued
             .as_ref()
-            .is_some_and(|known| known.has_token_of(session))
+            .is_some_and(|issued| issued.text.expose() == session.token.expose())
     }
 
     /// Tells everybody of a token, the sinks too.

@@ -110,7 +110,7 @@ fn an_agent_stays_logged_in_whatever_happens() {
 #[test]
 fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
     run("agent::auth::a_token_file_is_read", async |scenario| {
-        let cluster = three(scenario).await?;
+        let mut cluster = three(scenario).await?;
         let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
         let (file, sink) = (scenario.dir().join("own"), scenario.dir().join("token"));
         let mut give = async |ttl: &str| {
@@ -127,11 +127,15 @@ fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
         }"#;
         let agent = Agent::start(scenario, &cluster, "agent", config)?;
         agent.has_said("error authenticating", 1).await?;
-        let log = agent.log()?;
-        let count = |said| log.matches(said).count();
-        let counts = (count("authentication successful"), count("token written"));
-        ensure(matches!(counts, (1..=10, 1)), || {
-            format!("read and written {counts:?} times")
+        // The nodes count the lookups: the agent's log leaves out what comes too often.
+        let mut lookups = 0;
+        for node in &mut cluster.nodes {
+            let log = std::fs::read_to_string(node.process()?.stderr()).map_err(text)?;
+            lookups += log.matches("TokenService/Lookup").count();
+        }
+        let counts = (lookups, agent.log()?.matches("token written").count());
+        ensure(matches!(counts, (1..=20, 1)), || {
+            format!("looked up and written {counts:?} times")
         })?;
         let second = give("1h").await?;
         ensure(content_but(&sink, &first).await? == second, || {
