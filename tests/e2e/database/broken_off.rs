@@ -18,6 +18,15 @@ pub(super) async fn making(database: &Postgres) -> Outcome<String> {
     .await
 }
 
+/// Fails while this process of the database is still making a user.
+fn is_made(database: &Postgres, pid: &str) -> Outcome<()> {
+    let asked =
+        format!("SELECT 1 FROM pg_stat_activity WHERE pid = {pid} AND wait_event = 'PgSleep'");
+    ensure(database.sql(&asked)?.is_empty(), || {
+        "the user is still being made".into()
+    })
+}
+
 /// Planted bugs: the credential of a caller who went away is confirmed; one is handed out though its lease ended
 /// meanwhile. Caught: a lease was left; the answer was a user.
 #[test]
@@ -32,16 +41,7 @@ fn who_goes_away_leaves_no_user() {
             pid = making(&database) => pid?,
         };
         drop(caller);
-        until("the user is made", BOUND, async || {
-            let asked = format!(
-                "SELECT 1 FROM pg_stat_activity WHERE pid = {pid} AND wait_event = 'PgSleep'"
-            );
-            match database.sql(&asked)?.is_empty() {
-                true => Ok(()),
-                false => Err("it is being made".to_owned()),
-            }
-        })
-        .await?;
+        until("the user is made", BOUND, async || is_made(&database, &pid)).await?;
         no_lease_is_left(&mut http).await?;
         no_user_is_left(&database).await?;
         scenario.say("nothing is left of a caller who hung up");
@@ -162,15 +162,17 @@ fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
     );
 }
 
+/// Planted bug: an unmount doesn't wait for its users. Caught: one was still being made.
 #[test]
 fn an_unmount_takes_the_user_that_is_being_made() {
     run("database::broken_off::an_unmount_takes", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let asked = begin(&mut cluster, ("GET", "db/creds/slow"), json!({})).await?;
-        making(&database).await?;
+        let pid = making(&database).await?;
         http.ask("DELETE", "sys/mounts/db", "")
             .await?
             .must_be(204)?;
+        is_made(&database, &pid)?;
         is_refused(asked).await?;
         ensure(database.users()?.is_empty(), || {
             "the user has outlived its mount".into()
