@@ -1,16 +1,13 @@
 //! What the expiration manager does with rows that are due. Expiry is judged at every use
 //! already: this only clears away, and an old row never ends what was renewed.
 
-use super::{
-    Context, Entry, Plan, TokenError,
-    revoke::{end_tree, tell},
-};
+use super::{Context, Plan, TokenError, revoke::end_expired};
 use crate::{
     lease,
     random::Random,
     state::{
-        Dedupes, Due, DueCursor, DueKind, EventKind, Leases, ReadError, Row, TimeIndex, Tokens,
-        Txn, View, key_of,
+        Dedupes, Due, DueCursor, DueKind, EventKind, Leases, ReadError, TimeIndex, Tokens, Txn,
+        View, key_of,
     },
     types::{Expiry, UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
@@ -79,9 +76,7 @@ pub fn expire(
         let done = match &due.kind {
             DueKind::Token(hash) => match context.view.get::<Tokens>(hash)? {
                 Some(row) if row.value.expiry == Expiry::At(due.at) => {
-                    let created = row.create_revision;
-                    end_tree(context, &mut txn, hash, &row.value, created, random)?;
-                    tell_expiry(context, &mut txn, row);
+                    end_expired(context, &mut txn, row, random)?;
                     &mut expired.tokens
                 }
                 _ => &mut expired.stale,
@@ -115,24 +110,4 @@ pub fn expire(
         txn,
         response: expired,
     })
-}
-
-/// Tells that a token reached its end, unless it was told already that it was revoked.
-fn tell_expiry(context: Context<'_>, txn: &mut Txn, row: Row<Tokens>) {
-    let created = row.create_revision;
-    let ancestors = context
-        .revocations
-        .uncut(&row.value.ancestors, created)
-        .to_vec();
-    if !context.revocations.kill(&row.key, &ancestors, created) {
-        let entry = Entry {
-            hash: row.key,
-            record: row.value,
-            created,
-            ancestors,
-            parent: None,
-            entity: None,
-        };
-        tell(context, txn, EventKind::Expired, &entry);
-    }
 }

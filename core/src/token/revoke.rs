@@ -11,9 +11,9 @@ use crate::{
     lease, quota,
     random::Random,
     state::{
-        About, Accessors, Due, DueKind, Event, EventKind, Leases, LeasesByToken, OrphanMarkers,
-        ReadError, TimeIndex, TokenChildren, TokenLeases, TokenRecord, Tokens, Tombstones, Txn,
-        View, key_of, range_of, successor,
+        About, Accessors, Due, DueKind, Event, EventKind, ExpirationHolds, Leases, LeasesByToken,
+        OrphanMarkers, ReadError, Row, TimeIndex, TokenChildren, TokenLeases, TokenRecord, Tokens,
+        Tombstones, Txn, View, key_of, range_of, successor,
     },
     types::{
         Expiry,
@@ -28,7 +28,7 @@ const LEASES_ENDED_AT_ONCE: usize = 4;
 /// What a revocation did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revoked {
-    /// Whether there was a living token to revoke: revoking none is no error.
+    /// Whether there was a token to revoke: revoking none is no error.
     pub found: bool,
     /// What the caller should know.
     pub warnings: Vec<String>,
@@ -54,7 +54,7 @@ pub fn revoke(
             tell(context, &mut txn, EventKind::Revoked, &entry);
             true
         }
-        None => false,
+        None => end_held(context, &mut txn, target, random)?,
     };
     if !found && matches!(target, Target::Accessor(_)) {
         warnings.push("no token has this accessor".to_owned());
@@ -63,6 +63,63 @@ pub fn revoke(
         txn,
         response: Revoked { found, warnings },
     })
+}
+
+/// Ends a token that has expired while expiration is held after a restore: nothing else would end the credentials of its
+/// tree. False if there is no such token.
+fn end_held(
+    context: Context<'_>,
+    txn: &mut Txn,
+    target: &Target,
+    random: &mut dyn Random,
+) -> Result<bool, TokenError> {
+    let (view, barrier) = (context.view, context.view.barrier());
+    if view.glance::<ExpirationHolds>(&())?.is_none() {
+        return Ok(false);
+    }
+    let hash = match target {
+        Target::Caller => return Ok(false),
+        Target::Id(id) => barrier.token_hash(id),
+        Target::Accessor(accessor) => {
+            match view.get::<Accessors>(&barrier.accessor_hash(accessor))? {
+                Some(row) => row.value.token,
+                None => return Ok(false),
+            }
+        }
+    };
+    let Some(row) = view.get::<Tokens>(&hash)? else {
+        return Ok(false);
+    };
+    view.note::<Tombstones>(&hash);
+    end_expired(context, txn, row, random)?;
+    Ok(true)
+}
+
+/// Ends the tree of a token whose time is over, and tells that, unless its end was told already.
+pub(super) fn end_expired(
+    context: Context<'_>,
+    txn: &mut Txn,
+    row: Row<Tokens>,
+    random: &mut dyn Random,
+) -> Result<(), TokenError> {
+    let created = row.create_revision;
+    end_tree(context, txn, &row.key, &row.value, created, random)?;
+    let ancestors = context
+        .revocations
+        .uncut(&row.value.ancestors, created)
+        .to_vec();
+    if !context.revocations.kill(&row.key, &ancestors, created) {
+        let entry = Entry {
+            hash: row.key,
+            record: row.value,
+            created,
+            ancestors,
+            parent: None,
+            entity: None,
+        };
+        tell(context, txn, EventKind::Expired, &entry);
+    }
+    Ok(())
 }
 
 /// Revokes a token alone, with its leases: its children live on as orphans, with all that

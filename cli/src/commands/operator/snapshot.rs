@@ -207,7 +207,8 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
     context.console.error(
         "The snapshot is restored. Expiration is held: nothing that has expired is cleared away \
          until you run `tenure operator expiration resume`. Don't run it while another cluster still uses the \
-         databases and accounts of the snapshot: it ends users there and changes passwords.",
+         databases and accounts of the snapshot: it ends users there and changes passwords. Revoking and unmounting \
+         end users there even now.",
     );
     Ok(())
 }

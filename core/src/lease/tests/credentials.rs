@@ -7,7 +7,8 @@ use crate::{
     quota,
     random::Random,
     state::{
-        CredentialQueue, Credentials, MountRecord, Mounts, QueuedCredential, RoleTokenType, Stage,
+        CredentialQueue, Credentials, ExpirationHolds, MountRecord, Mounts, QueuedCredential,
+        RoleTokenType, Stage,
     },
     token::{Plan, Target, due, expire},
     types::{Ttl, limits::CREDENTIAL_ISSUE_MS_MAX},
@@ -259,6 +260,31 @@ fn a_credential_is_seen_and_revoked_before_its_lease_is_cleared_away() {
         world.end_all(&EndResult::Gone(world.now));
         world.settle();
         assert_eq!(world.credential_rows(), (0, 0, 0));
+    }
+}
+
+/// An old snapshot is full of tokens that have expired, and their credentials may still work.
+#[test]
+fn an_expired_token_can_be_revoked_while_expiration_is_held() {
+    for by_accessor in [true, false] {
+        let (mut world, root, mount) = TestCluster::with_database(9);
+        let owner = world.child(&root, "app");
+        let info = world.lookup(&root, Target::Id(owner.clone())).unwrap();
+        world.made(&owner, &mount);
+        let target = match by_accessor {
+            true => Target::Accessor(info.accessor.unwrap()),
+            false => Target::Id(owner),
+        };
+        world.wait("1000h");
+        assert!(!world.revoke(&root, target.clone()).unwrap().found);
+        let mut hold = crate::state::Txn::default();
+        hold.insert_plain::<ExpirationHolds>(&(), &world.now)
+            .unwrap();
+        world.apply(hold);
+        assert!(world.ended().is_empty());
+        assert!(world.revoke(&root, target.clone()).unwrap().found);
+        assert_eq!(world.ended()[0].stage, Stage::Revoked);
+        assert!(!world.revoke(&root, target).unwrap().found);
     }
 }
 
