@@ -123,7 +123,7 @@ impl Upstream {
         let address = free_address();
         let config = self.folder.join(format!("{name}.hcl"));
         std::fs::write(&config, self.config(address)?).map_err(|error| error.to_string())?;
-        let mut command = Command::new(&program);
+        let mut command = tenure_tests::command(&program);
         command
             .arg("agent")
             .arg(format!("-config={}", config.display()))

@@ -50,11 +50,10 @@ fn every_argument_of_every_command() {
         let folder = scenario.dir().to_owned();
         let address = free_address();
         let listen = format!("-dev-listen-address={address}");
-        let mut command = std::process::Command::new(tenure_binary()?);
+        let mut command = tenure_tests::command(tenure_binary()?);
         command
             .args(["server", "-dev", "-dev-no-store-token", &listen])
             .arg(format!("-dev-root-token-id={ROOT}"))
-            .env_clear()
             .env("HOME", &folder);
         let mut server = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
         let shell = Shell {
@@ -120,17 +119,16 @@ impl Shell {
         // What goes on until it is interrupted is, after a while.
         let mut command = match words.starts_with(&ENDLESS.map(OsString::from)) {
             true => {
-                let mut command = tokio::process::Command::new("timeout");
+                let mut command = tokio::process::Command::from(tenure_tests::command("timeout"));
                 command.args(["--preserve-status", "--signal=INT", "2"]);
                 command.arg(program);
                 command
             }
-            false => tokio::process::Command::new(program),
+            false => tokio::process::Command::from(tenure_tests::command(program)),
         };
         command
             .args(words)
             .current_dir(folder)
-            .env_clear()
             .env("HOME", &self.home)
             .env("TENURE_ADDR", &self.address)
             .env("TENURE_TOKEN", ROOT)

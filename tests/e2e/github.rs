@@ -284,13 +284,8 @@ fn the_recipe_for_github_works() {
         // It names no server: that of the test is an Enterprise Server.
         let (at, ca) = (json!(github.url()), json!(cluster.authority.pem()));
         let config = r#"{"organization": "acme""#;
-        ensure(RECIPE.contains(config), || {
-            "the page configures nothing".into()
-        })?;
-        let page = RECIPE.replace(
-            config,
-            &format!(r#"{config}, "base_url": {at}, "ca_cert": {ca}"#),
-        );
+        let local = format!(r#"{config}, "base_url": {at}, "ca_cert": {ca}"#);
+        let page = tenure_tests::redirect(RECIPE, &[(config, &local)])?;
         let known = recipes::follow_with(&cluster, &page, &[("github token", "ghp_ann")]).await?;
         let password = known.get("password").map(String::as_str);
         ensure(password == Some("s3cr3t"), || format!("{password:?}"))

@@ -171,9 +171,6 @@ fn the_recipe_for_kubernetes_works() {
             // These nodes are in no pod, so they are told what one would have.
             let (at, ca) = (json!(api.url()), json!(cluster.authority.pem()));
             let config = r#""kubernetes_host": "https://kubernetes.default.svc""#;
-            ensure(RECIPE.contains(config), || {
-                "the page configures nothing".into()
-            })?;
             let own = format!(
                 r#""kubernetes_host": {at}, "kubernetes_ca_cert": {ca}, "token_reviewer_jwt": "reviewer-1""#
             );
@@ -182,8 +179,8 @@ fn the_recipe_for_kubernetes_works() {
                 ("token of the pod", orders.as_str()),
                 ("token of another pod", &other),
             ];
-            let known =
-                recipes::follow_with(&cluster, &RECIPE.replace(config, &own), &known).await?;
+            let page = tenure_tests::redirect(RECIPE, &[(config, &own)])?;
+            let known = recipes::follow_with(&cluster, &page, &known).await?;
             let password = known.get("password").map(String::as_str);
             ensure(password == Some("s3cr3t"), || format!("{password:?}"))?;
 

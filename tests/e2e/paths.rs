@@ -38,10 +38,9 @@ impl Shell {
 
     /// A command line, with nothing in its environment but what leads to the cluster.
     pub fn command(&self, words: &[&str]) -> Outcome<Command> {
-        let mut command = Command::new(tenure_binary()?);
+        let mut command = tenure_tests::command(tenure_binary()?);
         command
             .args(words)
-            .env_clear()
             .env("HOME", &self.home)
             .env("TENURE_ADDR", &self.address)
             .env("TENURE_CACERT", &self.ca)
@@ -155,7 +154,7 @@ fn a_client_certificate_is_shown_to_who_asks_for_one() {
         );
         let file = folder.join("tenure.hcl");
         std::fs::write(&file, config).map_err(text)?;
-        let mut command = Command::new(tenure_binary()?);
+        let mut command = tenure_tests::command(tenure_binary()?);
         command
             .arg("server")
             .arg(format!("-config={}", file.display()));

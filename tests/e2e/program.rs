@@ -1,7 +1,7 @@
 //! The program itself: `tenure server -dev`, the commands of its users, their exit codes.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use tenure_tests::Process;
 use tenure_tests::ports::free_address;
@@ -25,10 +25,9 @@ impl User<'_> {
     }
 
     fn run_with(&self, arguments: &[&str], input: &str) -> Outcome<Output> {
-        let mut command = Command::new(tenure_binary()?);
+        let mut command = tenure_tests::command(tenure_binary()?);
         command
             .args(arguments)
-            .env_clear()
             .env("HOME", self.home)
             .env("TENURE_ADDR", &self.address);
         if let Some(ca) = &self.ca {
@@ -68,10 +67,9 @@ fn a_development_server_and_its_user() {
             let home = scenario.dir().join("home");
             std::fs::create_dir_all(&home).map_err(text)?;
             let address = free_address();
-            let mut command = Command::new(tenure_binary()?);
+            let mut command = tenure_tests::command(tenure_binary()?);
             command
                 .args(["server", "-dev", &format!("-dev-listen-address={address}")])
-                .env_clear()
                 .env("HOME", &home);
             let mut server = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
             let user = User {

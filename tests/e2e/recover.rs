@@ -1,6 +1,6 @@
 //! The way back when the quorum is gone for good.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use tenure_client::Health;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
@@ -9,7 +9,7 @@ use crate::{ensure, make, run, text, three, wish};
 
 /// `tenure operator raft recover` for a node, with nobody to ask.
 fn recover(cluster: &ServerCluster, index: usize, flags: &[&str]) -> Outcome<Output> {
-    let mut command = Command::new(&cluster.options.binary);
+    let mut command = tenure_tests::command(&cluster.options.binary);
     command.args(["operator", "raft", "recover"]).args(flags);
     command.arg(&cluster.node(index)?.data);
     command

@@ -2,7 +2,6 @@
 //! printed with the page.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use tenure_tests::Process;
 use tenure_tests::ports::free_address;
@@ -84,21 +83,19 @@ fn differences_have_reasons(steps: &[Step<'_>]) -> Outcome<()> {
 async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_other: bool) -> Outcome<()> {
     std::fs::create_dir_all(home).map_err(text)?;
     let address = free_address();
-    let mut server = Command::new(program);
+    let mut server = tenure_tests::command(program);
     server
         .args(["server", "-dev", &format!("-dev-listen-address={address}")])
-        .env_clear()
         .env("HOME", home);
     let mut server = Process::spawn(server, home, "server").map_err(text)?;
     let shell = |line: &str, kept: &[(&str, String)]| {
-        let mut command = Command::new("bash");
+        let mut command = tenure_tests::command("bash");
         command
             .args([
                 "-c",
                 &format!("tenure() {{ \"$PROGRAM\" \"$@\"; }}; exec 2>&1; {line}"),
             ])
             .current_dir(home)
-            .env_clear()
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("HOME", home)
             .env("PROGRAM", program)

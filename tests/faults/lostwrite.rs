@@ -11,7 +11,6 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use tenure_tests::lostwrite::{Disk, cut_power, preload};
 use tenure_tests::{Random, Scenario};
@@ -19,7 +18,7 @@ use tenure_tests::{Random, Scenario};
 /// Runs the test function `step` of this binary again, on the library.
 fn on_library(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, PathBuf) {
     let (root, mirror) = (scenario.dir().join("root"), scenario.dir().join("mirror"));
-    let mut command = Command::new(std::env::current_exe().expect("own path"));
+    let mut command = tenure_tests::command(std::env::current_exe().expect("own path"));
     command.args(["--exact", step, "--nocapture", "--test-threads=1"]);
     command.env("LOSTWRITE_STEP_SEED", scenario.seed.to_string());
     preload(&mut command, &root, &mirror, disk);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
@@ -91,7 +90,7 @@ impl Node {
 
     /// Starts its process; doesn't wait for it.
     pub fn spawn(&mut self, options: &ClusterOptions, logs: &Path) {
-        let mut command = Command::new(&options.binary);
+        let mut command = crate::command(&options.binary);
         command
             .arg("--data")
             .arg(&self.data)

@@ -15,6 +15,7 @@ pub mod clockshift;
 pub mod cluster;
 pub mod control;
 pub mod invariants;
+pub mod isolation;
 pub mod ledger;
 pub mod linear;
 pub mod load;
@@ -32,6 +33,7 @@ pub mod wait;
 
 pub use cluster::{Cluster, ClusterOptions, Node};
 pub use control::{CallError, Control, Status};
+pub use isolation::{command, redirect};
 pub use ledger::Ledger;
 pub use load::Load;
 pub use process::{Process, installed};

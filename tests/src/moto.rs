@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -76,7 +75,7 @@ impl Moto {
     /// Starts a new one.
     pub fn start(logs: &Path) -> Outcome<Self> {
         let address = ports::free_address();
-        let mut command = Command::new(installed("moto", &["moto_server"])?);
+        let mut command = crate::command(installed("moto", &["moto_server"])?);
         command.args([
             "-H",
             &address.ip().to_string(),
@@ -127,13 +126,12 @@ r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content
 
     /// Runs a script with AWS's client, by these keys, and gives what it prints.
     pub fn run(&self, key: &AwsKey, script: &str) -> Outcome<String> {
-        let mut command = Command::new(&self.python);
+        let mut command = crate::command(&self.python);
         command
             .args(["-c", &format!("{PRELUDE}{script}")])
             .env("MOTO", self.url())
             .env("AWS_ACCESS_KEY_ID", &key.id)
-            .env("AWS_SECRET_ACCESS_KEY", &key.secret)
-            .env_remove("AWS_SESSION_TOKEN");
+            .env("AWS_SECRET_ACCESS_KEY", &key.secret);
         if !key.token.is_empty() {
             command.env("AWS_SESSION_TOKEN", &key.token);
         }

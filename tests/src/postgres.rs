@@ -95,7 +95,7 @@ impl Postgres {
     }
 
     fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(self.programs.join(program));
+        let mut command = crate::command(self.programs.join(program));
         command.current_dir(self.folder.path());
         if geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);

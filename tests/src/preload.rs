@@ -30,6 +30,8 @@ fn build(name: &str) -> PathBuf {
         return place;
     }
     let fresh = place.with_extension(format!("{}.new", std::process::id()));
+    // The compiler needs the user's environment.
+    #[allow(clippy::disallowed_methods)]
     let output = Command::new("cc")
         .args([
             "-shared",

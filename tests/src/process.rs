@@ -191,6 +191,8 @@ pub fn installed(script: &str, arguments: &[&str]) -> Result<PathBuf, String> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../.ci")
         .join(script);
+    // Package managers need the user's environment.
+    #[allow(clippy::disallowed_methods)]
     let found = Command::new(script).args(arguments).output();
     let found = found.map_err(|error| error.to_string())?;
     let path = String::from_utf8_lossy(&found.stdout).trim().to_owned();

@@ -1,6 +1,6 @@
 //! A cluster of bare nodes, and clients of it.
 
-use std::{cell::Cell, net::SocketAddr, path::Path, process::Command, rc::Rc};
+use std::{cell::Cell, net::SocketAddr, path::Path, rc::Rc};
 
 use bytes::Bytes;
 use tenure_tests::{
@@ -81,7 +81,7 @@ impl Bare {
         for number in 1..=nodes {
             let name = format!("bare-{number}");
             let (api, peer) = (free_address(), free_address());
-            let mut command = Command::new(&program);
+            let mut command = tenure_tests::command(&program);
             command.arg("bare-node").arg("--data").arg(dir.join(&name));
             command.args(["--name", &name]);
             command.args(["--api", &api.to_string()]);

@@ -73,7 +73,7 @@ impl Cluster {
             let (api, peer) = (free_address(), free_address());
             let config = configure(&dir.join(&name), &name, api, peer, first)?;
             first = first.or(Some(api));
-            let mut command = Command::new(program);
+            let mut command = tenure_tests::command(program);
             command
                 .arg("server")
                 .arg(format!("-config={}", config.display()));

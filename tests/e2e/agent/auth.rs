@@ -301,7 +301,10 @@ auto_auth {
             let lines = format!(
                 "aws_access_key_id={id}\naws_secret_access_key={secret}\naws_session_token={token}"
             );
-            std::fs::write(&keys, format!("[default]\n{lines}\n")).map_err(text)
+            // The agent polls this file, and an empty one would send it to the next credential source.
+            let staged = keys.with_extension("new");
+            std::fs::write(&staged, format!("[default]\n{lines}\n")).map_err(text)?;
+            std::fs::rename(&staged, &keys).map_err(text)
         };
         give(&moto.admin)?;
         let agent = Agent::start_with(scenario, &cluster, "aws", config, |command| {

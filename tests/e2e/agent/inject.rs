@@ -28,13 +28,13 @@ const AS_POD: &str =
 
 /// The command line of a container, run in this place of the pod's.
 fn command(folder: &Path, container: &Value, words: &Value) -> Outcome<Command> {
-    let mut command = Command::new("unshare");
+    let mut command = tenure_tests::command("unshare");
     let script = AS_POD.replace("{dir}", &folder.display().to_string());
     command
         .args(["-m", "sh", "-c", &script])
         .arg(tenure_binary()?);
     let words = words.as_array().ok_or("no arguments")?.iter();
-    command.args(words.filter_map(Value::as_str)).env_clear();
+    command.args(words.filter_map(Value::as_str));
     command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     for variable in container["env"].as_array().ok_or("no environment")? {
         if let (Some(name), Some(value)) = (variable["name"].as_str(), variable["value"].as_str()) {
@@ -55,10 +55,8 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
     let address = ports::free_address();
     let (certificate, key) = cluster.authority.server(scenario.dir(), address.ip())?;
     let urls: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
-    let mut command = Command::new(tenure_binary()?);
-    command
-        .env_clear()
-        .args(["agent-inject", "-vault-image=tenure"]);
+    let mut command = tenure_tests::command(tenure_binary()?);
+    command.args(["agent-inject", "-vault-image=tenure"]);
     command.arg(format!("-tls-cert-file={}", certificate.display()));
     command.arg(format!("-tls-key-file={}", key.display()));
     command.env("AGENT_INJECT_LISTEN", address.to_string());

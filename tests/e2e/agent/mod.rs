@@ -44,12 +44,11 @@ impl Agent {
         let path = scenario.dir().join(format!("{name}.hcl"));
         let stanza = cluster_stanza(cluster, scenario.dir())?;
         std::fs::write(&path, format!("{config}\n{stanza}")).map_err(text)?;
-        let mut command = Command::new(tenure_binary()?);
+        let mut command = tenure_tests::command(tenure_binary()?);
         command
             .arg("agent")
             .arg(format!("-config={}", path.display()))
             .arg("-log-level=debug")
-            .env_clear()
             .current_dir(scenario.dir());
         more(&mut command);
         let process = Process::spawn(command, &scenario.logs(), name).map_err(text)?;

@@ -19,11 +19,8 @@ const GO_ON: [&str; 2] = ["tenure server ", "tenure agent "];
 fn shell(folder: &Path, script: &str) -> Outcome<Command> {
     let program = tenure_binary()?;
     let programs = program.parent().ok_or("the program is in no folder")?;
-    let mut command = Command::new("bash");
-    command
-        .args(["-euc", script])
-        .current_dir(folder)
-        .env_clear();
+    let mut command = tenure_tests::command("bash");
+    command.args(["-euc", script]).current_dir(folder);
     let path = format!("{}:/usr/bin:/bin", programs.display());
     command.env("PATH", path).env("HOME", folder);
     Ok(command)
@@ -41,17 +38,22 @@ fn admits(postgres: &Postgres, file: &str) -> Outcome<bool> {
 async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
     let folder = scenario.dir();
     let server = ports::free_address();
-    let page = PAGE.replace("127.0.0.1:8200", &server.to_string());
-    let page = page.replace("127.0.0.1:5432", &postgres.address.to_string());
-    let page = page.replace(
-        "server -dev",
-        &format!("server -dev -dev-listen-address={server}"),
-    );
-    let place = postgres.address;
-    let page = page.replace(
-        "-h 127.0.0.1 -p 5432",
-        &format!("-h {} -p {}", place.ip(), place.port()),
-    );
+    let database = postgres.address;
+    let page = tenure_tests::redirect(
+        PAGE,
+        &[
+            ("127.0.0.1:8200", &server.to_string()),
+            ("127.0.0.1:5432", &database.to_string()),
+            (
+                "server -dev",
+                &format!("server -dev -dev-listen-address={server}"),
+            ),
+            (
+                "-h 127.0.0.1 -p 5432",
+                &format!("-h {} -p {}", database.ip(), database.port()),
+            ),
+        ],
+    )?;
     let file = folder.join("database.env");
     let (mut processes, mut old) = (Vec::new(), String::new());
     let blocks: Vec<_> = page.split("```sh\n").skip(1).collect();

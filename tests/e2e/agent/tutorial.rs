@@ -154,11 +154,8 @@ impl Terminal {
     }
 
     fn command(&self, program: impl AsRef<Path>) -> Command {
-        let mut command = Command::new(program.as_ref());
-        command
-            .current_dir(&self.home)
-            .env_clear()
-            .envs(&self.variables);
+        let mut command = tenure_tests::command(program.as_ref());
+        command.current_dir(&self.home).envs(&self.variables);
         command
     }
 

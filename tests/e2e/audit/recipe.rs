@@ -1,7 +1,5 @@
 //! The commands of docs/audit.md, as a person types them.
 
-use std::process::Command;
-
 use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::tenure_binary;
 
@@ -19,9 +17,10 @@ fn the_recipe_for_audits_works() {
             let blocks = PAGE.split("```sh\n").skip(1);
             let blocks: Vec<_> = blocks.filter_map(|rest| rest.split("```").next()).collect();
             ensure(blocks.len() >= 5, || "the page has no commands".into())?;
-            let script = blocks
-                .concat()
-                .replace(ADDRESS, &free_address().to_string());
+            let script = tenure_tests::redirect(
+                &blocks.concat(),
+                &[(ADDRESS, &free_address().to_string())],
+            )?;
             let binary = tenure_binary()?;
             let folder = binary.parent().ok_or("the program lies nowhere")?;
             let path = format!(
@@ -29,10 +28,9 @@ fn the_recipe_for_audits_works() {
                 folder.display(),
                 std::env::var("PATH").map_err(text)?
             );
-            let mut command = Command::new("timeout");
+            let mut command = tenure_tests::command("timeout");
             command
                 .args(["100", "bash", "-e", "-u", "-x"])
-                .env_clear()
                 .env("HOME", scenario.dir())
                 .env("PATH", path);
             let ended = run_with_input(&mut command, &script)?;

@@ -3,7 +3,6 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use tenure_client::proto::CreateTokenRequest;
@@ -130,7 +129,10 @@ fn a_device_that_hangs_stops_nobody() {
         let active = cluster.wait_active().await?;
         for index in 0..3 {
             let pipe = cluster.node(index)?.dir.join("pipe");
-            let made = Command::new("mkfifo").arg(&pipe).status().map_err(text)?;
+            let made = tenure_tests::command("mkfifo")
+                .arg(&pipe)
+                .status()
+                .map_err(text)?;
             ensure(made.success(), || "mkfifo failed".into())?;
         }
         configure(&mut cluster, active, TO_PIPE)?;
@@ -205,7 +207,10 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
     run(name, async |scenario| {
         let mut cluster = start(scenario, with_file(1)?).await?;
         let pipe = cluster.node(0)?.dir.join("pipe");
-        let made = Command::new("mkfifo").arg(&pipe).status().map_err(text)?;
+        let made = tenure_tests::command("mkfifo")
+            .arg(&pipe)
+            .status()
+            .map_err(text)?;
         ensure(made.success(), || "mkfifo failed".into())?;
         // Reads up to the request, and is gone before the answer comes.
         let reader = std::thread::spawn(move || -> std::io::Result<()> {

@@ -191,28 +191,30 @@ print(key['AccessKeyId'], key['SecretAccessKey'])",
             moto.url()
         );
         let signed = login::signed(&logins, "")?;
-        let page = RECIPE
-            .replace("AKIAIOSFODNN7EXAMPLE", &moto.admin.id)
-            .replace(
-                "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
-                &moto.admin.secret,
-            )
-            .replace("AKIAI44QH8DHBEXAMPLE", &logins.id)
-            .replace("je7MtGbClwBF/2Zp9Utk/h3yCo8nvbEXAMPLEKEY", &logins.secret)
-            .replace("\"region\": \"eu-west-1\"", &places)
-            .replace(
-                "\"sts_region\": \"\"",
-                &places.replace(", \"region\": \"eu-west-1\"", ""),
-            )
-            .replace(
-                "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess",
-                &moto.policy,
-            )
-            .replace(
-                "arn:aws:iam::123456789012:role/orders",
-                "arn:aws:iam::123456789012:user/logins",
-            )
-            .replace("{{headers}}", &signed);
+        let endpoints = places.replace(", \"region\": \"eu-west-1\"", "");
+        let page = tenure_tests::redirect(
+            RECIPE,
+            &[
+                ("AKIAIOSFODNN7EXAMPLE", &moto.admin.id),
+                (
+                    "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
+                    &moto.admin.secret,
+                ),
+                ("AKIAI44QH8DHBEXAMPLE", &logins.id),
+                ("je7MtGbClwBF/2Zp9Utk/h3yCo8nvbEXAMPLEKEY", &logins.secret),
+                ("\"region\": \"eu-west-1\"", &places),
+                ("\"sts_region\": \"\"", &endpoints),
+                (
+                    "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess",
+                    &moto.policy,
+                ),
+                (
+                    "arn:aws:iam::123456789012:role/orders",
+                    "arn:aws:iam::123456789012:user/logins",
+                ),
+                ("{{headers}}", &signed),
+            ],
+        )?;
         let known = recipes::follow(&cluster, &page).await?;
         ensure(
             known.contains_key("access_key") && known.contains_key("service"),

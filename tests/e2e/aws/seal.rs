@@ -18,10 +18,10 @@ fn nodes_open_themselves_by_kms() {
             .split("```hcl\n")
             .nth(1)
             .and_then(|rest| rest.split("```").next());
-        options.top = stanza
-            .ok_or("the page has no stanza")?
-            .replace("alias/tenure", &moto.kms_key)
-            .replace("eu-west-1", "us-east-1");
+        options.top = tenure_tests::redirect(
+            stanza.ok_or("the page has no stanza")?,
+            &[("alias/tenure", &moto.kms_key), ("eu-west-1", "us-east-1")],
+        )?;
         options.launcher = vec![
             "env".to_owned(),
             format!("AWS_ACCESS_KEY_ID={}", moto.admin.id),

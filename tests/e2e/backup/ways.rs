@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{Client, Code, Error};
@@ -16,10 +16,9 @@ use crate::{ensure, make, run, text, three, wish};
 fn tenure(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<Output> {
     let ca = cluster.node(index)?.dir.join("ca.pem");
     fs::write(&ca, cluster.authority.pem()).map_err(text)?;
-    let mut command = Command::new(tenure_binary()?);
+    let mut command = tenure_tests::command(tenure_binary()?);
     command
         .args(arguments)
-        .env_clear()
         .env("HOME", &cluster.node(index)?.dir)
         .env("TENURE_ADDR", cluster.node(index)?.url())
         .env("TENURE_CACERT", ca)
@@ -122,10 +121,9 @@ async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").map_err(text)?;
     let address = format!("http://{}", silent.local_addr().map_err(text)?);
     let file = dir.join("never.snap");
-    let mut child = Command::new(tenure_binary()?)
+    let mut child = tenure_tests::command(tenure_binary()?)
         .args(["operator", "raft", "snapshot", "save"])
         .arg(&file)
-        .env_clear()
         .env("HOME", dir)
         .env("TENURE_ADDR", address)
         .env("TENURE_TOKEN", cluster.root().expose())

@@ -214,7 +214,7 @@ fn the_recipe_for_databases_works() {
             database.sql(statements.ok_or("no statements for the database")?)?;
             let cluster = three(scenario).await?;
             let place = format!("{}/postgres?sslmode=disable", database.address);
-            let page = RECIPE.replace("db.example.com:5432/postgres", &place);
+            let page = tenure_tests::redirect(RECIPE, &[("db.example.com:5432/postgres", &place)])?;
             let known = recipes::follow(&cluster, &page).await?;
             let name = known.get("username").ok_or("no user")?;
             ensure(name.starts_with("v-token-orders-"), || name.clone())?;

@@ -9,8 +9,6 @@ mod pods;
 mod template;
 mod words;
 
-use std::process::Command;
-
 use tenure_tests::server_cluster::{Outcome, tenure_binary};
 
 use crate::{ensure, run, text};
@@ -42,7 +40,9 @@ fn planted_mistakes_are_found() {
 /// The image has no other shared libraries than these.
 #[test]
 fn the_image_has_the_libraries_of_the_program() {
-    let listed = Command::new("ldd").arg(tenure_binary().unwrap()).output();
+    let listed = tenure_tests::command("ldd")
+        .arg(tenure_binary().unwrap())
+        .output();
     let listed = String::from_utf8(listed.unwrap().stdout).unwrap();
     let names = listed
         .lines()

@@ -172,8 +172,8 @@ impl Pods {
 
     /// A command with a pod's environment and user.
     fn command(&self, index: usize) -> Outcome<Command> {
-        let mut command = Command::new(&self.binary);
-        command.env_clear().current_dir("/");
+        let mut command = tenure_tests::command(&self.binary);
+        command.current_dir("/");
         for (name, value) in &self.pods[index].environment {
             command.env(name, self.here(index, value)?);
         }

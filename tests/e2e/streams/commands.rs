@@ -22,10 +22,9 @@ fn command(
     let ca = scenario.dir().join("ca.pem");
     std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
     let urls: Vec<_> = cluster.nodes.iter().map(|node| node.url()).collect();
-    let mut command = Command::new(tenure_binary()?);
+    let mut command = tenure_tests::command(tenure_binary()?);
     command
         .args(arguments)
-        .env_clear()
         .env("HOME", scenario.dir())
         .env("TENURE_ADDR", urls.join(","))
         .env("TENURE_CACERT", &ca)

@@ -7,7 +7,6 @@
 //! Needs root and `ip` (Debian: iproute2). It goes with the value.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::process::Command;
 
 use super::Outcome;
 
@@ -149,7 +148,7 @@ fn free_subnet(pid: u32) -> Outcome<[u8; 3]> {
 
 /// Runs `ip` with these arguments, and gives what it wrote.
 fn ip(arguments: &str) -> Outcome<String> {
-    let output = Command::new("ip").args(arguments.split(' ')).output();
+    let output = crate::command("ip").args(arguments.split(' ')).output();
     let output = output.map_err(|error| format!("`ip` is needed (iproute2): {error}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());

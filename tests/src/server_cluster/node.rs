@@ -4,7 +4,6 @@ use std::fmt::Write;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use tenure_client::proto::SealStatus;
@@ -166,21 +165,12 @@ impl ServerNode {
         let binary = options.binary.display().to_string();
         let launchers = self.launcher.iter().chain(&options.launcher);
         let mut words = launchers.chain([&binary]);
-        let mut command = Command::new(words.next().unwrap_or(&binary));
+        let mut command = crate::command(words.next().unwrap_or(&binary));
         command.args(words);
         command
             .arg("server")
             .arg(format!("-config={}", self.config().display()))
             .envs(self.environment.iter().cloned());
-        // What the person who runs this has set must not reach the nodes.
-        for (name, _) in std::env::vars_os() {
-            if name.to_str().is_some_and(|name| {
-                name.starts_with("VAULT_")
-                    || (name.starts_with("TENURE_") && !name.starts_with("TENURE_TEST_"))
-            }) {
-                command.env_remove(name);
-            }
-        }
         let log = format!("{}.{}", self.name, self.runs);
         self.runs += 1;
         let process = Process::spawn(command, logs, &log);

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::Command;
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -56,11 +55,8 @@ impl Setting {
     }
 
     fn run(&mut self, name: &str, words: &[&str]) -> Outcome<()> {
-        let mut command = Command::new(tenure_binary()?);
-        command
-            .args(words)
-            .env_clear()
-            .env("HOME", self.folder.path());
+        let mut command = tenure_tests::command(tenure_binary()?);
+        command.args(words).env("HOME", self.folder.path());
         command.current_dir(self.folder.path());
         let logs = self.folder.path().join("logs");
         let process = Process::spawn(command, &logs, name).map_err(text)?;
