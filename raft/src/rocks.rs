@@ -17,10 +17,14 @@ const INSPECT_CACHE_BYTES: usize = MIB;
 const LOG_MEMTABLE_BYTES: usize = 32 * MIB;
 /// Bytes of one memtable of the state.
 const STATE_MEMTABLE_BYTES: usize = 32 * MIB;
+/// A memtable is flushed once it holds this many range deletions. RocksDB needs memory and time
+/// quadratic in the number of overlapping ones, and a quiet node would not flush for weeks. Earlier
+/// releases wrote overlapping ranges, which still arrive through log replay and from an old leader.
+const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
 
 /// Options of the log's database.
-pub fn log_options() -> Options {
-    let mut options = common();
+pub fn log_options() -> Result<Options, rocksdb::Error> {
+    let mut options = common()?;
     // `append` writes to the WAL's buffer; the sync thread writes the buffer out and fsyncs
     // it once for all appends that queued up meanwhile.
     options.set_manual_wal_flush(true);
@@ -31,9 +35,9 @@ pub fn log_options() -> Options {
     options.set_write_buffer_size(LOG_MEMTABLE_BYTES);
     // Room for a burst while older memtables are written out.
     options.set_max_write_buffer_number(4);
-    // A log is written once, read at its end and cut from its front. Files at level 0 are
-    // dropped whole by the purge, so merging them early is work for nothing.
-    options.set_level_zero_file_num_compaction_trigger(8);
+    // A purge drops whole files, but RocksDB skips level 0 when it does. Compact early, so that
+    // purged entries do not accumulate there.
+    options.set_level_zero_file_num_compaction_trigger(4);
     // Never hold up an append because compaction is behind: level 0 is read only by a peer
     // that lags far behind.
     options.set_level_zero_slowdown_writes_trigger(64);
@@ -44,13 +48,13 @@ pub fn log_options() -> Options {
     // Entries are read in order, never looked up by a key that may be absent: no filter.
     table.set_block_size(32 << 10);
     options.set_block_based_table_factory(&table);
-    options
+    Ok(options)
 }
 
 /// Options of the state's database. `cache` is shared by the generations, so that an
 /// install doesn't double it.
-pub fn state_options(cache: &Cache) -> Options {
-    let mut options = common();
+pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
+    let mut options = common()?;
     options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
     // One being filled, two being written out.
     options.set_max_write_buffer_number(3);
@@ -71,12 +75,12 @@ pub fn state_options(cache: &Cache) -> Options {
     table.set_partition_filters(true);
     table.set_pin_top_level_index_and_filter(true);
     options.set_block_based_table_factory(&table);
-    options
+    Ok(options)
 }
 
 /// Options to look into a snapshot folder, read-only.
-pub fn inspect_options() -> Options {
-    let mut options = common();
+pub fn inspect_options() -> Result<Options, rocksdb::Error> {
+    let mut options = common()?;
     options.create_if_missing(false);
     // Few files open, a small cache: looking into a snapshot of any size stays cheap.
     options.set_max_open_files(16);
@@ -86,7 +90,7 @@ pub fn inspect_options() -> Options {
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     options.set_block_based_table_factory(&table);
-    options
+    Ok(options)
 }
 
 /// How the log is written: to the WAL's buffer; the sync thread makes it durable.
@@ -120,8 +124,12 @@ pub fn flush_now() -> FlushOptions {
     flush
 }
 
-fn common() -> Options {
-    let mut options = Options::default();
+fn common() -> Result<Options, rocksdb::Error> {
+    // The crate has no setter for this option. Parse it first: the copy that parsing returns would
+    // not keep a logger or cache alive.
+    let mut options = Options::default().get_options_from_string(format!(
+        "memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX}"
+    ))?;
     options.create_if_missing(true);
     // Checksums of everything read are verified, and a background error stops writes.
     options.set_paranoid_checks(true);
@@ -149,7 +157,7 @@ fn common() -> Options {
             _ => tracing::warn!(target: "rocksdb", "{message}"),
         },
     ));
-    options
+    Ok(options)
 }
 
 fn table(cache: &Cache) -> BlockBasedOptions {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    state::{About, Event, EventKind, EventMarks, Events, RestoreMarks, Txn, View},
+    state::{About, Event, EventKind, EventMarks, Events, Op, RestoreMarks, Txn, View},
     token::tests::TestCluster,
     types::{
         Path, UnixMillis,
@@ -127,4 +127,30 @@ fn a_restore_is_a_floor_at_its_own_revision() {
         while step(&mut world, &mut tidy).is_some() {}
     }
     assert_eq!(now(&world).0, 4);
+}
+
+#[test]
+fn event_deletions_never_overlap() {
+    let mut world = TestCluster::new(4);
+    let mut ranges = Vec::new();
+    for _ in 0..5 {
+        // A new active node must continue from the stored floor.
+        let mut tidy = Tidy::default();
+        tell(&mut world, 10);
+        for _ in 0..3 {
+            world.now = UnixMillis::new(world.now.get() + EVENT_AGE_MS_MAX + 1);
+            let view = View::new(&world.store, &world.barrier);
+            let step = tidy.step(&view, world.now, &mut world.random).unwrap();
+            let Some((txn, done)) = step else { continue };
+            ranges.extend(txn.ops().iter().filter_map(|op| match op {
+                Op::DeleteRange(start, end) => Some((start.clone(), end.clone())),
+                _ => None,
+            }));
+            world.apply(txn);
+            tidy.settle(done);
+        }
+    }
+    assert_eq!(ranges.len(), 5);
+    assert!(ranges.windows(2).all(|pair| pair[0].1 == pair[1].0));
+    assert_eq!(world.rows::<Events>().len(), 0);
 }

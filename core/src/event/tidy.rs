@@ -78,7 +78,9 @@ impl Tidy {
         if self.is_over(now)
             && let Some((to, _)) = self.marks.front().copied()
         {
-            txn.delete_range(Events::range_to(to));
+            // Start at the previous floor: RocksDB's cost is quadratic in overlapping deletions.
+            let deleted = view.get::<EventFloor>(&())?.map_or(0, |row| row.value);
+            txn.delete_range(Events::range_between(deleted, to));
             txn.delete::<EventMarks>(&to);
             txn.insert::<EventFloor>(view.barrier(), &(), &to, random)?;
             return Ok(Some((txn, Tidied::Deleted(to))));

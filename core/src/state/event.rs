@@ -75,10 +75,9 @@ impl Events {
         }
     }
 
-    /// The keys up to a revision, it included.
-    pub fn range_to(revision: u64) -> (bytes::Bytes, bytes::Bytes) {
-        let (start, _) = super::range_of::<Self>(&[]);
-        (start, Self::range_after(revision).0)
+    /// Returns the key range of the revisions after `after`, up to and including `last`.
+    pub fn range_between(after: u64, last: u64) -> (bytes::Bytes, bytes::Bytes) {
+        (Self::range_after(after).0, Self::range_after(last).0)
     }
 }
 

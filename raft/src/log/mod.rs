@@ -138,6 +138,28 @@ impl LogStore {
         self.inner.watch.pending_for()
     }
 
+    /// Repairs a log whose first live entry was deleted by a purge of an earlier release: purges up
+    /// to `snapshot`, the last entry of the node's snapshot, if that covers the missing entry.
+    pub async fn repair_purge(&self, snapshot: Option<LogId>) -> io::Result<()> {
+        let purged = self.inner.memory().purged;
+        let (Some(purged), Some(upto)) = (purged, snapshot) else {
+            return Ok(());
+        };
+        let first = purged.index() + 1;
+        if first > upto.index().min(self.last_index()) {
+            return Ok(());
+        }
+        let stored = self.inner.db.get(keys::entry(first));
+        if stored.map_err(io::Error::other)?.is_some() {
+            return Ok(());
+        }
+        tracing::warn!(
+            index = first,
+            "a log entry is missing after the purge point; the snapshot covers it"
+        );
+        self.call(|done| Job::Purge { upto, done }).await
+    }
+
     /// Makes durable what is queued and ends the sync thread. What is asked of the log
     /// afterwards is answered with an error. Blocks; the files are released with the last
     /// handle and reader.

@@ -89,7 +89,7 @@ impl LogStore {
             false => Marker::create(&marker_path)?,
         };
         files::create_private_dir(&log_path)?;
-        let db = DB::open(&rocks::log_options(), &log_path)?;
+        let db = DB::open(&rocks::log_options()?, &log_path)?;
         files::sync_dir(&log_path)?;
         check_or_write_format(&db, &marker)?;
         let memory = load(&db)?;

@@ -268,10 +268,11 @@ impl SyncThread {
         let mark = self.marker.mark();
         let last = if beyond_end { Some(upto) } else { mark.last };
         self.sync(Mark { last, ..mark })?;
-        // Whole files below the purge point go at once, instead of through compactions.
+        // Drop whole files without waiting for a compaction. Unlike `delete_range`, this call
+        // includes its end key.
         self.inner
             .db
-            .delete_file_in_range(keys::entry(0), after)
+            .delete_file_in_range(keys::entry(0), keys::entry(upto.index()))
             .map_err(io::Error::other)?;
         fail::fail_point!("purge::after");
         Ok(())

@@ -292,3 +292,51 @@ async fn a_closed_log_answers_with_errors() {
     assert!(log.save_vote(&Vote::new(1, 1)).await.is_err());
     assert_eq!(log.sync_pending_for(), Duration::ZERO);
 }
+
+/// Appends entries 0 to 29 so that 10 to 19 fill one table file below level 0.
+async fn log_with_table_file(dir: &Path) -> LogStore {
+    let mut log = open(dir);
+    for start in [0, 10, 20] {
+        append(&mut log, 1, start..start + 10).await;
+        let (first, last) = (keys::entry(start), keys::entry(start + 9));
+        log.inner.db.flush().unwrap();
+        log.inner.db.compact_range(Some(first), Some(last));
+    }
+    let files = log.inner.db.live_files().unwrap();
+    let ends_at_19 = |file: &rocksdb::LiveFile| {
+        file.level > 0 && file.end_key.as_deref() == Some(&keys::entry(19)[..])
+    };
+    assert!(files.iter().any(ends_at_19), "{files:?}");
+    log
+}
+
+#[tokio::test]
+async fn purge_keeps_a_live_entry_at_the_end_of_a_table_file() {
+    let dir = TempDir::new().unwrap();
+    let mut log = log_with_table_file(dir.path()).await;
+    log.purge(log_id(1, 18)).await.unwrap();
+    log.close();
+    let expected: Vec<_> = (19..30).map(|index| (1, index)).collect();
+    assert_eq!(all(&mut open(dir.path())).await, expected);
+}
+
+/// Earlier releases could delete the entry after the purge point.
+#[tokio::test]
+async fn an_entry_lost_by_a_purge_is_skipped_only_if_a_snapshot_covers_it() {
+    let dir = TempDir::new().unwrap();
+    let mut log = log_with_table_file(dir.path()).await;
+    log.purge(log_id(1, 18)).await.unwrap();
+    log.inner.db.delete(keys::entry(19)).unwrap();
+    log.close();
+
+    let mut log = open(dir.path());
+    log.repair_purge(Some(log_id(1, 18))).await.unwrap();
+    let mut reader = log.get_log_reader().await;
+    assert!(reader.try_get_log_entries(..).await.is_err());
+    log.repair_purge(Some(log_id(1, 25))).await.unwrap();
+    let expected: Vec<_> = (26..30).map(|index| (1, index)).collect();
+    assert_eq!(all(&mut log).await, expected);
+    // An intact log is left alone.
+    log.repair_purge(Some(log_id(1, 28))).await.unwrap();
+    assert_eq!(all(&mut log).await, expected);
+}

@@ -15,7 +15,7 @@ use super::{Core, JoinGate, Node, NodeConfig, Shared, StartError};
 use crate::{
     clock::ClusterClock,
     identity::{NodeIdentity, NodeKey},
-    log::LogStore,
+    log::{LogError, LogStore},
     network::NetworkFactory,
     options::raft_config,
     peer_server::{PeerHandler, serve},
@@ -102,6 +102,8 @@ impl Node {
             let (log, state) = opened
                 .await
                 .map_err(|error| StartError::Raft(error.to_string()))??;
+            let repaired = log.repair_purge(state.snapshot_log_id()).await;
+            repaired.map_err(LogError::from)?;
             shared.peers.set_cluster_id(cluster_id);
             let config = raft_config(shared.config.timing, shared.config.entries_kept)
                 .map_err(|error| StartError::Timing(error.to_string()))?;

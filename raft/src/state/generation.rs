@@ -60,7 +60,7 @@ impl Generation {
         rows_read: RowsRead,
     ) -> Result<Self, StateError> {
         files::create_private_dir(&dir)?;
-        let db = DB::open(&rocks::state_options(cache), &dir)?;
+        let db = DB::open(&rocks::state_options(cache)?, &dir)?;
         match db.get(keys::CLUSTER)? {
             Some(found) => check_cluster(&found, cluster_id)?,
             None => {
@@ -199,7 +199,7 @@ pub(crate) fn inspect(
     dir: &Path,
     cluster_id: &[u8; 16],
 ) -> Result<(AppliedRecord, StoredMembership), StateError> {
-    let db = DB::open_for_read_only(&rocks::inspect_options(), dir, false)?;
+    let db = DB::open_for_read_only(&rocks::inspect_options()?, dir, false)?;
     match db.get(keys::CLUSTER)? {
         Some(found) => check_cluster(&found, cluster_id)?,
         None => return Err(StateError::OtherCluster),

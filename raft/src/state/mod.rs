@@ -34,7 +34,7 @@ pub(crate) use self::generation::{AppliedRecord, Generation, RowsRead, inspect, 
 pub use self::machine::{SnapshotBuilder, StateMachine};
 use crate::{
     snapshot::SnapshotDir,
-    types::{Revision, StoredMembership},
+    types::{LogId, Revision, StoredMembership},
     view::{View, ViewError},
 };
 
@@ -245,6 +245,11 @@ impl State {
     /// The membership of the last membership entry applied.
     pub fn membership(&self) -> StoredMembership {
         self.inner.membership().clone()
+    }
+
+    /// Returns the last log entry that this node's snapshot covers.
+    pub fn snapshot_log_id(&self) -> Option<LogId> {
+        self.inner.snapshot().as_ref()?.meta().last_log_id
     }
 
     /// The cluster that the state belongs to.

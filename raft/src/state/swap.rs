@@ -139,7 +139,7 @@ fn write_tables(
 ) -> Result<Vec<PathBuf>, StateError> {
     let id = swap.restore_id.as_ref().try_into();
     let id = id.map_err(|_| StateError::Staged("no id".to_owned()))?;
-    let options = rocks::state_options(&inner.cache);
+    let options = rocks::state_options(&inner.cache)?;
     let mut tables = Tables {
         options: &options,
         dir,

@@ -457,3 +457,22 @@ async fn a_lost_or_foreign_state_is_refused() {
     fs::remove_file(dir.path().join("state/CURRENT")).unwrap();
     assert!(matches!(open(CLUSTER), Err(StateError::CurrentLost)));
 }
+
+/// Replays the overlapping range deletions that earlier releases wrote once a minute.
+#[tokio::test]
+async fn range_deletions_do_not_accumulate_in_the_memtable() {
+    const DELETIONS: u64 = 3_000;
+    let dir = TempDir::new().unwrap();
+    let (state, mut machine, _) = open(dir.path());
+    for index in 1..=DELETIONS {
+        let end = [b"\x02k".as_slice(), &index.to_be_bytes()].concat();
+        let transaction = vec![delete_range(b"\x02k", &end)];
+        let entry = normal(index, &command(index, index, vec![transaction]));
+        apply(&mut machine, vec![entry]).await.unwrap();
+    }
+    let view = state.view().unwrap();
+    let db = view.generation().db().unwrap();
+    let entries = db.property_int_value("rocksdb.num-entries-active-mem-table");
+    let entries = entries.unwrap().unwrap();
+    assert!(entries < DELETIONS / 4, "{entries} entries");
+}

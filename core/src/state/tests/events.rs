@@ -68,9 +68,10 @@ fn a_transaction_has_one_row_under_its_own_revision() {
     assert_eq!(inside(Events::range_after(41)), 1);
     assert_eq!(inside(Events::range_after(42)), 0);
     assert_eq!(inside(Events::range_after(u64::MAX)), 0);
-    assert_eq!(inside(Events::range_to(42)), 1);
-    assert_eq!(inside(Events::range_to(41)), 0);
-    assert_eq!(inside(Events::range_to(u64::MAX)), 1);
+    assert_eq!(inside(Events::range_between(0, 42)), 1);
+    assert_eq!(inside(Events::range_between(0, 41)), 0);
+    assert_eq!(inside(Events::range_between(42, 43)), 0);
+    assert_eq!(inside(Events::range_between(0, u64::MAX)), 1);
     for stored in store.records().values() {
         for canary in ["canary", accessor().as_str()] {
             let mut windows = stored.value.windows(canary.len());
