@@ -1,7 +1,5 @@
 //! The table of reasons (`ErrorReason` in proto/tenure/v1/errors.proto) holds all that the server says.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{collections::BTreeSet, fs, path::Path};
 
 /// It found four reasons of quotas and streams when it was written.

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod configuration;
+mod reasons;
 
 use std::{env, fmt::Write, fs, path::Path};
 

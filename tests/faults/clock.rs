@@ -1,10 +1,4 @@
 //! Cluster time: one node's clock is a day off, first a follower's, then the leader's.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout
-)]
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

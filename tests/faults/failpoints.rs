@@ -1,11 +1,5 @@
 //! kill -9 at each moment that matters: a failpoint at every persist boundary, on one node
 //! and on three, under load.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout
-)]
 
 use std::time::{Duration, Instant};
 

@@ -1,11 +1,5 @@
 //! kill -9 of real nodes under load: the leader, the followers, all at once; one node and
 //! three. Nothing that was acknowledged is lost, no revision goes back, no node votes twice.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout
-)]
 
 use std::time::{Duration, Instant};
 

@@ -1,11 +1,5 @@
 //! Linearizability: histories of clients on all nodes, while the leader is paused past its
 //! lease, killed, and handed over, go through a checker.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout
-)]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

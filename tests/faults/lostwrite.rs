@@ -1,11 +1,5 @@
 //! The lost-write library itself: what was synced survives, nothing else does. Every power
 //! test stands on this.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout
-)]
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Seek, SeekFrom, Write};
@@ -19,7 +13,8 @@ use tenure_tests::{Random, Scenario};
 fn on_library(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, PathBuf) {
     let (root, mirror) = (scenario.dir().join("root"), scenario.dir().join("mirror"));
     let mut command = tenure_tests::command(std::env::current_exe().expect("own path"));
-    command.args(["--exact", step, "--nocapture", "--test-threads=1"]);
+    let step = format!("lostwrite::{step}");
+    command.args(["--exact", &step, "--nocapture", "--test-threads=1"]);
     command.env("LOSTWRITE_STEP_SEED", scenario.seed.to_string());
     preload(&mut command, &root, &mirror, disk);
     let output = command.output().expect("run");

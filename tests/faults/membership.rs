@@ -1,11 +1,5 @@
 //! Who may come in: new nodes by token, a wiped node, a removed node, and strangers with a
 //! certificate of their own on the peer port.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout
-)]
 
 use std::fs;
 use std::io::{Read, Write};

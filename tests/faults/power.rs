@@ -1,10 +1,4 @@
 //! Power cuts: all nodes die, and go on from what was synced alone (see `lostwrite.c`).
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout
-)]
 
 use std::fs;
 

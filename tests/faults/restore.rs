@@ -1,6 +1,5 @@
 //! kill -9 at each step of a restore, on the leader and on a follower: every node ends with the
 //! state before or with the one that was saved, all of it, and all of them with the same.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

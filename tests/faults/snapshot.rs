@@ -1,11 +1,5 @@
 //! Snapshots onto other nodes: a learner that catches up while writes go on, a follower
 //! that was away, and kills in the middle of the install.
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout
-)]
 
 use std::process::ExitStatus;
 
