@@ -216,6 +216,9 @@ impl Client {
                 Ok(Err(status)) => Error::from_status(&status, &node.address),
                 Err(_) => Error::deadline(limit, &node.address),
             };
+            if scope == Scope::Cluster && may_repeat(Effect::Repeatable, &error) {
+                self.avoid(&error);
+            }
             if !may_repeat(effect, &error) {
                 return Err(error);
             }
@@ -236,6 +239,16 @@ impl Client {
     /// How long a call may take, retries included.
     pub(crate) fn deadline(&self) -> Duration {
         self.settings.deadline
+    }
+
+    /// Moves to the next address if the preferred one is where `error` occurred. Several tasks that
+    /// fail on one node thus move once, instead of rotating back to it.
+    pub(crate) fn avoid(&self, error: &Error) {
+        let next = |index: usize| {
+            let address = self.nodes.get(index)?.address.as_str();
+            (Some(address) == error.address()).then(|| (index + 1) % self.nodes.len())
+        };
+        let _ = (self.preferred).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 
     /// The next call or stream begins at the next address.
@@ -372,4 +385,21 @@ pub(crate) fn authorization(token: &Secret) -> Result<MetadataValue<Ascii>, Erro
         .map_err(|_| Error::config("the token can't be sent as a header"))?;
     value.set_sensitive(true);
     Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn two_failures_on_one_node_do_not_rotate_back_to_it() {
+        let addresses = ["http://127.0.0.1:1", "http://127.0.0.1:2"];
+        let client = Client::builder().addresses(addresses).build().unwrap();
+        let timeout = |index: usize| Error::deadline(Duration::ZERO, &client.nodes[index].address);
+        client.avoid(&timeout(0));
+        client.avoid(&timeout(0));
+        assert_eq!(client.preferred.load(Ordering::Relaxed), 1);
+        client.avoid(&timeout(1));
+        assert_eq!(client.preferred.load(Ordering::Relaxed), 0);
+    }
 }

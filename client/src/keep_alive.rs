@@ -123,7 +123,7 @@ impl KeepAlive {
             if gives_up || !may_repeat(Effect::Repeatable, &error) {
                 return Err(error);
             }
-            self.client.prefer_next();
+            self.client.avoid(&error);
             let next = Instant::now()
                 + if failures == 0 {
                     Duration::ZERO

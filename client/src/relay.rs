@@ -157,9 +157,9 @@ impl Client {
         };
         let client = self.for_relay(Duration::from_millis(SNAPSHOT_DEADLINE_MS));
         let answer = client.call(Scope::Cluster, Effect::Once, (), send).await;
-        if answer.is_err() {
-            // Whoever opens it again gets another node.
-            self.prefer_next();
+        if let Err(error) = &answer {
+            // The next attempt goes to another node.
+            self.avoid(error);
         }
         answer.or_else(|error| take(&refused).ok_or(error))
     }

@@ -68,7 +68,7 @@ impl Watch {
             if !may_repeat(Effect::Repeatable, &error) {
                 return Err(error);
             }
-            self.client.prefer_next();
+            self.client.avoid(&error);
             let wait = match failures {
                 0 => Duration::ZERO,
                 round => backoff(round - 1),

@@ -141,7 +141,7 @@ impl RenewalApi for Cluster {
             .with_deadline(limit)
             .renew_self(increment)
             .await
-            .inspect_err(|_| client.prefer_next())?;
+            .inspect_err(|error| client.avoid(error))?;
         Ok(Granted {
             life: answer.lease_duration.map(life),
             warnings: answer.warnings,
