@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::task::propose;
 use self::task::{Batch, Task};
+pub(crate) use self::task::{after_gap, encode};
 use crate::{
     clock::ClusterClock,
     limits::TRANSACTION_BYTES_MAX,

@@ -19,6 +19,11 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
 pub const SNAPSHOT_IDLE_MS: u64 = 15_000;
 /// Most bytes of recent log entries kept in memory.
 pub const LOG_CACHE_BYTES_MAX: usize = 16 << 20;
+/// The log is purged down to this size, as far as a snapshot covers it, even if that leaves fewer
+/// entries than configured.
+pub const LOG_BYTES_KEPT: u64 = 128 << 20;
+/// A follower may postpone a purge until the log reaches this size. Then it gets a snapshot.
+pub const LOG_BYTES_MAX: u64 = 384 << 20;
 /// Most appends and votes that share one fsync.
 pub const LOG_SYNC_JOBS_MAX: usize = 1024;
 
@@ -44,7 +49,7 @@ pub const PEER_HANDSHAKES_MAX: usize = 1_024;
 pub const PEER_STRANGER_CONNECTIONS_MAX: usize = 128;
 /// A connection whose key is not in the membership by then is closed.
 pub const PEER_STRANGER_AGE_MS: u64 = 60_000;
-/// Connections of one member at a time. A member uses three, and a few more while it
+/// Connections of one member at a time. A member uses four, and a few more while it
 /// reconnects.
 pub const PEER_MEMBER_CONNECTIONS_MAX: usize = 32;
 /// Streams on one peer connection at a time.
@@ -61,6 +66,9 @@ pub const PEER_KEEPALIVE_INTERVAL_MS: u64 = 2_000;
 /// A probe without an answer for so long ends the connection; so does sent data that TCP
 /// doesn't see acknowledged.
 pub const PEER_KEEPALIVE_TIMEOUT_MS: u64 = 2_000;
+/// The same for connections that carry bulk data, where a probe can queue behind several
+/// flow-control windows on a slow link.
+pub const PEER_BULK_KEEPALIVE_TIMEOUT_MS: u64 = 15_000;
 /// At shutdown, calls in progress on the peer port have this time to end.
 pub const PEER_DRAIN_MS: u64 = 1_000;
 /// Join calls in progress at a time.
@@ -70,11 +78,9 @@ pub const JOIN_MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// After a call of an unknown key, known members are asked for the membership at most once
 /// in so long.
 pub const MEMBERSHIP_ASK_INTERVAL_MS: u64 = 1_000;
-/// Least time that an append stream waits for the next answer before it is given up. A
-/// heartbeat interval would be too short for it: an answer may stand for megabytes that
-/// have to travel and reach the disk, and to send them again makes a slow peer slower.
-/// Heartbeats go by another connection and keep their own, short deadline.
-pub const APPEND_STALL_MS: u64 = 2_000;
+/// Least time that an append stream waits for a response while its follower receives no bytes.
+/// Heartbeats use another connection and have their own timeout.
+pub const APPEND_STALL_MS: u64 = 2_500;
 /// The receiver of a whole snapshot installs it within this time.
 pub const SNAPSHOT_INSTALL_MS: u64 = 120_000;
 /// Most entries in one write to the state.

@@ -26,36 +26,48 @@ pub struct Timing {
 }
 
 impl Default for Timing {
-    /// Measured on two cores shared by three nodes and their load: a failover gap below a
-    /// second and no false election, also where each node is stopped for 100 ms of every 300, or has
-    /// an eighth of a core. An election takes the silence of the lease and a timeout more, 750 ms at
-    /// least, and a pre-vote that no voter who hears the leader grants; the lease alone passes when
-    /// the connections of a dead leader close. (With 60 to 120 ms a quarter of a core elects falsely;
-    /// heartbeats half as often change nothing that can be measured.)
+    /// Sized for a 100 ms round trip and 250 ms per fsync. A vote takes two fsyncs and must return
+    /// within `election_min_ms`. Failover after a leader's process dies takes one lease.
     fn default() -> Self {
         Self {
             heartbeat_ms: 50,
-            election_min_ms: 250,
-            election_max_ms: 500,
+            election_min_ms: 750,
+            election_max_ms: 1_000,
         }
     }
 }
 
+/// Upper bound of the read lease, whatever voters promise. A voter that restarts waits out only the
+/// lease of its new configuration, which is 500 ms after a rollback to an earlier release.
+const READ_LEASE_MAX: Duration = Duration::from_millis(300);
+
 impl Timing {
-    /// How long a voter refuses other candidates after it heard its leader.
+    /// How long a voter rejects other candidates after it heard from its leader.
     pub fn lease(&self) -> Duration {
         Duration::from_millis(self.election_max_ms)
     }
 
-    /// How old a quorum's acknowledgement may be for a lease read: well inside the lease,
-    /// so that clocks that run at slightly different rates do no harm.
-    pub fn read_lease(&self) -> Duration {
-        self.lease() * 3 / 5
+    /// Returns how old a quorum's acknowledgement may be for a lease read, given the shortest lease
+    /// that another voter promises. The margin covers clocks that run at different rates.
+    pub fn read_lease(&self, shortest_promise: Duration) -> Duration {
+        (self.lease().min(shortest_promise) * 3 / 5).min(READ_LEASE_MAX)
     }
 
-    /// A sealed node stands for election only after so long without a leader.
+    /// A sealed node stands for election only after this long without a leader.
     pub fn last_resort(&self) -> Duration {
-        self.lease() * 6
+        self.stall_limit() * 6 / 5
+    }
+
+    /// How long an fsync, a quorum or replication may make no progress before it counts as failed.
+    pub fn stall_limit(&self) -> Duration {
+        self.lease().max(Self::default().lease()) * 5 / 2
+    }
+
+    /// Returns the longest heartbeat timeout that openraft's validation accepts: with one tick
+    /// (13/64 of it) and one heartbeat interval, it must fit into the shortest election timeout.
+    fn heartbeat_timeout_ms(&self) -> u64 {
+        let available = self.election_min_ms.saturating_sub(self.heartbeat_ms + 2);
+        (available * 64 / 77).max(self.heartbeat_ms)
     }
 }
 
@@ -70,7 +82,9 @@ pub fn raft_config(
 ) -> Result<Arc<Config>, openraft::ConfigError> {
     let config = Config {
         cluster_name: "tenure".to_owned(),
-        heartbeat_interval: timing.heartbeat_ms,
+        // openraft uses this both as the interval and as the timeout of heartbeats. Set it for the
+        // timeout; `Node` triggers heartbeats every `heartbeat_ms` itself.
+        heartbeat_interval: timing.heartbeat_timeout_ms(),
         // A replication round proves what a heartbeat proves: under load, send fewer.
         heartbeat_min_interval: Some(timing.heartbeat_ms),
         election_timeout_min: timing.election_min_ms,
@@ -85,7 +99,7 @@ pub fn raft_config(
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: entries_kept,
         purge_batch_size: 256,
-        // Beyond this lag a follower is sent a snapshot, if the log it lacks is gone.
+        // Only used to wait for a new learner. `LOG_BYTES_MAX` bounds the lag of a follower.
         replication_lag_threshold: 50_000,
         max_payload_entries: 512,
         max_append_entries: Some(1024),
@@ -95,7 +109,7 @@ pub fn raft_config(
         // A restarted leader stands again. It may have sent entries that its own disk never
         // got; leading on in the same term it would put others at the same places.
         enable_leader_restore: Some(false),
-        // Never true in production: a log that went back is a lost disk, see `marker`.
+        // A log that went back has lost acknowledged entries: see `peers::progress`.
         allow_log_reversion: Some(false),
         // A snapshot of gigabytes takes minutes; the transport has its own idle deadline.
         install_snapshot_timeout: 3_600_000,
@@ -109,11 +123,39 @@ pub fn raft_config(
 
 /// A read under the leader lease: heartbeats are sent if the last acknowledgement is too
 /// old, and the read waits for them.
-pub fn lease_read(timing: Timing, wait: Duration) -> LinearizerOption {
-    LinearizerOption::new(Some(timing.read_lease()), true).with_wait_timeout(wait)
+pub fn lease_read(lease: Duration, wait: Duration) -> LinearizerOption {
+    LinearizerOption::new(Some(lease), true).with_wait_timeout(wait)
 }
 
 /// A read confirmed by a quorum that was asked after the read began.
 pub fn quorum_read(wait: Duration) -> LinearizerOption {
     LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(wait)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_configurable_timing_is_valid() {
+        for heartbeat_ms in [10, 11, 50, 83, 1_000, 19_000] {
+            for extra in [0, 1, 100, 2_000] {
+                let election_min_ms = 3 * heartbeat_ms + extra;
+                let timing = Timing {
+                    heartbeat_ms,
+                    election_min_ms,
+                    election_max_ms: election_min_ms + 1,
+                };
+                assert!(raft_config(timing, ENTRIES_KEPT).is_ok(), "{timing:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_read_lease_fits_the_shortest_promise() {
+        let lease = |ms| Timing::default().read_lease(Duration::from_millis(ms));
+        assert_eq!(lease(100), Duration::from_millis(60));
+        assert_eq!(lease(500), Duration::from_millis(300));
+        assert_eq!(lease(60_000), Duration::from_millis(300));
+    }
 }

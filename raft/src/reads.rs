@@ -270,13 +270,26 @@ impl Confirm {
     /// # Errors
     /// It is not, or can't reach a quorum.
     pub async fn as_leader(&self) -> Result<ReadPoint, ReadError> {
-        if self.consistency == Consistency::Lease {
-            let point = self.confirm(lease_read(self.timing, self.wait())).await?;
-            if !self.suspend.slept_within(self.timing.lease()) {
+        if self.consistency == Consistency::Lease
+            && let Some(lease) = self.read_lease()
+        {
+            let point = self.confirm(lease_read(lease, self.wait())).await?;
+            // The acknowledgement that was used may have come with a shorter promise.
+            if self.read_lease() >= Some(lease) && !self.suspend.slept_within(self.timing.lease()) {
                 return Ok(point);
             }
         }
         self.confirm(quorum_read(self.wait())).await
+    }
+
+    /// Returns the read lease, or `None` if a voter has not reported the lease that it promises.
+    fn read_lease(&self) -> Option<Duration> {
+        let metrics = self.raft.server_metrics();
+        let stored = metrics.borrow_watched().membership_config.clone();
+        let voters = stored.membership().voter_ids();
+        let others = voters.filter(|id| id != self.raft.node_id());
+        let promise = self.peers.progress().shortest_promise(others)?;
+        Some(self.timing.read_lease(promise))
     }
 
     async fn confirm(

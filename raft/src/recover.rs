@@ -2,34 +2,36 @@
 //! cluster, with all that it has. What the others acknowledged and it never got is lost; so this is for
 //! an operator to decide, never for a node.
 //!
-//! It writes one entry at the end of the log, a membership of this node alone, in a term of its own. The
-//! others are strangers by it: they have to come back as new nodes.
+//! It appends two entries in a new term: one that skips the lost revisions, and a membership of only
+//! this node. The other members have to join again as new nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    pin::pin,
     sync::Arc,
 };
 
+use futures_util::StreamExt;
 use openraft::{
     EntryPayload, RaftLogReader,
     storage::{RaftLogStorage, RaftLogStorageExt, StorageHelper},
 };
+use prost::Message;
 use tenure_proto::internal as wire;
 
 use crate::{
-    codec, files,
+    batch, codec, files,
     identity::{IdentityError, NodeIdentity},
+    limits::FORMAT,
     log::{LogError, LogStore},
     node::FIRST_MEMBERS_FILE,
-    state::{NoObserver, State, StateError, StateMachine},
-    types::{Entry, LogId, Member, Membership, NodeId, Vote},
+    state::{AppliedInfo, NoObserver, State, StateError, StateMachine},
+    txn::Op,
+    types::{Command, Entry, LogId, Member, Membership, NodeId, Revision, TypeConfig, Vote},
 };
-
-/// Entries at the end of the log that are searched for the time of the last write.
-const ENTRIES_SEARCHED: u64 = 1_000;
 
 /// Why a node can't be made the only member.
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +87,9 @@ pub struct Survivor {
     vote: Option<Vote>,
     last: LogId,
     last_write_ms: Option<u64>,
+    time_ahead_ms: i64,
+    /// The highest revision in its state or log.
+    revision: Revision,
     members: BTreeMap<NodeId, Member>,
 }
 
@@ -102,7 +107,7 @@ impl Survivor {
         }
         let mut log = LogStore::open(data_dir)?;
         let state = State::open(data_dir, identity.cluster_id, Arc::new(NoObserver))?;
-        let flushed_ms = state.applied().time_ms;
+        let mut applied = state.applied();
         let mut machine = StateMachine::new(state);
         let mut helper = StorageHelper::new(&mut log, &mut machine);
         let membership = helper.get_membership().await.map_err(io::Error::other)?;
@@ -120,11 +125,13 @@ impl Survivor {
         }
         let last = log.get_log_state().await?.last_log_id.ok_or_else(no_node)?;
         let mut reader = log.get_log_reader().await;
-        let last_write_ms = last_write_ms(&mut reader, last).await?;
+        replay(&mut reader, &mut applied).await?;
         Ok(Self {
             data_dir: data_dir.to_owned(),
             vote: reader.read_vote().await?,
-            last_write_ms: last_write_ms.or(Some(flushed_ms).filter(|time| *time > 0)),
+            last_write_ms: Some(applied.time_ms).filter(|time| *time > 0),
+            time_ahead_ms: applied.time_ahead_ms,
+            revision: applied.revision,
             identity,
             log,
             last,
@@ -164,23 +171,42 @@ impl Survivor {
 
     /// Makes this node the only member. Durable when it returns.
     ///
+    /// Revisions continue far above those that the lost members may have used, as after a restore.
+    /// `marks` are written at the first new revision.
+    ///
     /// # Errors
     /// The disk fails; it can be tried again.
-    pub async fn make_alone(mut self) -> Result<(), RecoverError> {
+    pub async fn make_alone(mut self, marks: Vec<Op>) -> Result<(), RecoverError> {
         let own = self.identity.node_id;
         let voted = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
         let term = self.last_term().max(voted) + 1;
         let own_member = self.members.remove(&own).ok_or(RecoverError::NotMember)?;
         let nodes = BTreeMap::from([(own, own_member)]);
         let membership = Membership::new(vec![BTreeSet::from([own])], nodes);
-        let entry = Entry {
-            log_id: LogId::new(term.into(), self.last.index() + 1),
-            payload: EntryPayload::Membership(membership.map_err(io::Error::other)?),
+        let first_revision = batch::after_gap(self.revision);
+        let command = wire::Command {
+            format: FORMAT,
+            first_revision: first_revision.ok_or_else(|| io::Error::other("no randomness"))?,
+            transactions: vec![batch::encode(marks)],
+            time_ms: self.last_write_ms.unwrap_or(0),
+            time_ahead_ms: self.time_ahead_ms,
+            swap_in: None,
         };
+        let payloads = [
+            EntryPayload::Normal(Command(command.encode_to_vec().into())),
+            EntryPayload::Membership(membership.map_err(io::Error::other)?),
+        ];
+        let entries = (self.last.index() + 1..)
+            .zip(payloads)
+            .map(|(index, payload)| Entry {
+                log_id: LogId::new(term.into(), index),
+                payload,
+            });
+        let entries: Vec<Entry> = entries.collect();
         // Nobody else gets this vote: the term is this node's own.
         self.log.save_vote(&Vote::new(term, own)).await?;
         self.log
-            .blocking_append([entry])
+            .blocking_append(entries)
             .await
             .map_err(io::Error::other)?;
         // Whoever was named there may speak no more.
@@ -190,18 +216,21 @@ impl Survivor {
     }
 }
 
-async fn last_write_ms(
-    reader: &mut impl RaftLogReader<crate::types::TypeConfig>,
-    last: LogId,
-) -> Result<Option<u64>, RecoverError> {
-    let from = last.index().saturating_sub(ENTRIES_SEARCHED);
-    let entries = reader.try_get_log_entries(from..=last.index()).await?;
-    let times = entries.iter().filter_map(|entry| match &entry.payload {
-        EntryPayload::Normal(command) => {
-            let command = codec::decode::<wire::Command>("command", command.0.clone());
-            command.ok().map(|command| command.time_ms)
-        }
-        _ => None,
-    });
-    Ok(times.max())
+/// Advances the revision and time of `applied` over the entries that the state has not applied.
+async fn replay(
+    reader: &mut impl RaftLogReader<TypeConfig>,
+    applied: &mut AppliedInfo,
+) -> Result<(), RecoverError> {
+    let mut entries = pin!(reader.entries_stream(applied.index + 1..).await);
+    while let Some(entry) = entries.next().await {
+        let EntryPayload::Normal(command) = entry?.payload else {
+            continue;
+        };
+        let command: wire::Command = codec::decode("command", command.0).map_err(LogError::from)?;
+        let last = command.first_revision + command.transactions.len() as u64;
+        applied.revision = applied.revision.max(last);
+        applied.time_ms = applied.time_ms.max(command.time_ms);
+        applied.time_ahead_ms = command.time_ahead_ms;
+    }
+    Ok(())
 }

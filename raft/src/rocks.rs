@@ -21,6 +21,9 @@ const STATE_MEMTABLE_BYTES: usize = 32 * MIB;
 /// quadratic in the number of overlapping ones, and a quiet node would not flush for weeks. Earlier
 /// releases wrote overlapping ranges, which still arrive through log replay and from an old leader.
 const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
+/// A scan that skips this many deleted rows in the memtable has it flushed, and a table file with
+/// a run of them is compacted. Otherwise a prefix would stay slow after many keys passed through it.
+const TOMBSTONES_MAX: usize = 2_048;
 
 /// Options of the log's database.
 pub fn log_options() -> Result<Options, rocksdb::Error> {
@@ -56,6 +59,7 @@ pub fn log_options() -> Result<Options, rocksdb::Error> {
 pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     let mut options = common()?;
     options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
+    options.add_compact_on_deletion_collector_factory(TOMBSTONES_MAX, TOMBSTONES_MAX / 2, 0.0);
     // One being filled, two being written out.
     options.set_max_write_buffer_number(3);
     // One column family: each flush carries the Applied record of the batches in it, so
@@ -124,11 +128,19 @@ pub fn flush_now() -> FlushOptions {
     flush
 }
 
+/// A flush that is only started.
+pub fn flush_in_background() -> FlushOptions {
+    let mut flush = FlushOptions::default();
+    flush.set_wait(false);
+    flush
+}
+
 fn common() -> Result<Options, rocksdb::Error> {
-    // The crate has no setter for this option. Parse it first: the copy that parsing returns would
+    // The crate has no setters for these options. Parse them first: the copy that parsing returns would
     // not keep a logger or cache alive.
     let mut options = Options::default().get_options_from_string(format!(
-        "memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX}"
+        "memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS_MAX};\
+         memtable_op_scan_flush_trigger={TOMBSTONES_MAX}"
     ))?;
     options.create_if_missing(true);
     // Checksums of everything read are verified, and a background error stops writes.

@@ -114,6 +114,17 @@ impl View {
         }
     }
 
+    /// Returns the revision that last wrote a key, without copying its value.
+    pub fn mod_revision(&self, key: &[u8]) -> Result<Option<Revision>, ViewError> {
+        self.check()?;
+        self.count(1);
+        let Some(stored) = self.0.snapshot.get_pinned(key)? else {
+            return Ok(None);
+        };
+        let header = stored.get(..RECORD_HEADER_BYTES).unwrap_or(&stored);
+        Ok(Some(decode_record(header)?.mod_revision))
+    }
+
     /// The first `limit` records from `start` (inclusive) to `end` (exclusive), in order of
     /// their keys, or fewer if they are large: see [`SCAN_BYTES_MAX`].
     pub fn scan(

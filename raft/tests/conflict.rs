@@ -1,5 +1,4 @@
-//! A transaction that is sent back for a conflict is planned again on a newer state. It must
-//! get its answer only when there is one: else it conflicts again, and again.
+//! Transactions on a single node: conflicts, and the size of the log.
 
 #![allow(clippy::expect_used)]
 
@@ -12,6 +11,7 @@ use bytes::Bytes;
 use tenure_raft::{
     batch::SubmitError,
     clock::SystemClock,
+    limits::LOG_BYTES_MAX,
     node::{Node, NodeConfig, TokensOnly},
     options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES, Timing},
     state::NoObserver,
@@ -96,5 +96,43 @@ async fn who_conflicts_is_told_when_the_change_can_be_read() {
         }
     }
     assert!(conflicts > 0, "no writer met another");
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_entries_are_purged_by_size() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = active_node(dir.path()).await;
+    let put = Op::Put {
+        key: Bytes::from_static(b"\x02large"),
+        value: Bytes::from(vec![7; 1 << 20]),
+        create_revision: None,
+    };
+    // Far fewer entries than the log would keep by count.
+    for _ in 0..2 * LOG_BYTES_MAX / (1 << 20) {
+        let txn = Txn {
+            ops: vec![put.clone()],
+            ..Txn::default()
+        };
+        node.submit(txn, Instant::now() + SOON)
+            .await
+            .expect("a write");
+    }
+    let log_bytes = || -> u64 {
+        let files = std::fs::read_dir(dir.path().join("log")).expect("the log");
+        files
+            .filter_map(|file| Some(file.ok()?.metadata().ok()?.len()))
+            .sum()
+    };
+    let bound = Clock::now() + SOON;
+    while log_bytes() > LOG_BYTES_MAX {
+        assert!(Clock::now() < bound, "the log has {} bytes", log_bytes());
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let view = node.view().expect("a view");
+    assert_eq!(
+        view.mod_revision(b"\x02large").expect("a read"),
+        Some(view.revision())
+    );
     node.shutdown().await;
 }

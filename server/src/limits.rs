@@ -34,6 +34,8 @@ pub const LIST_PAGES_MAX: usize = 2_000;
 pub const ACTIVE_WAIT_MS_MAX: u64 = 10_000;
 /// What such a wait leaves of the call's deadline at most, so that its refusal arrives in time.
 pub const ACTIVE_ANSWER_MS_MAX: u64 = 250;
+/// How long a forwarded call still waits for a leader that was replaced or has lost its quorum.
+pub const FORWARD_GRACE_MS: u64 = 1_000;
 /// Most calls that wait so: half of the requests that a listener works on, so that the others are
 /// answered meanwhile.
 pub const WAITING_CALLS_MAX: usize = INFLIGHT_REQUESTS_MAX / 2;

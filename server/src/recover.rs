@@ -1,4 +1,22 @@
-//! The way back when the quorum of a cluster is gone for good, on a node that is stopped. The store does
-//! it, and needs neither configuration nor keys.
+//! Quorum recovery on a stopped node. Needs neither configuration nor keys.
 
+use bytes::Bytes;
+use tenure_core::state::{RestoreMarks, key_of};
 pub use tenure_raft::recover::{RecoverError, Survivor};
+use tenure_raft::txn::Op;
+
+/// Makes `survivor` the only member of its cluster.
+///
+/// Acknowledged writes may be lost, as in a restore, so this leaves the same mark: watches from before
+/// it fail with COMPACTED, and database users whose leases were lost are dropped.
+///
+/// # Errors
+/// The disk fails; recovery can be tried again.
+pub async fn recover(survivor: Survivor) -> Result<(), RecoverError> {
+    let mark = Op::Put {
+        key: key_of::<RestoreMarks>(&()),
+        value: Bytes::new(),
+        create_revision: None,
+    };
+    survivor.make_alone(vec![mark]).await
+}

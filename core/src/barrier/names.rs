@@ -160,6 +160,11 @@ impl NameChain {
         ends.map(|end| Self(self.0.slice(..end)))
     }
 
+    /// Returns a chain that sorts after every path below this one.
+    pub fn last_below(&self) -> Self {
+        Self([&self.0[..], &[u8::MAX; NameHash::BYTES]].concat().into())
+    }
+
     /// Whether `prefix` is one of them, or empty.
     pub fn starts_with(&self, prefix: &Self) -> bool {
         self.0.starts_with(&prefix.0)

@@ -25,6 +25,8 @@ pub struct WatchedTokens {
     fresh: BTreeSet<u32>,
     /// Whose turn it is.
     next: usize,
+    /// Whether the state that is being read may be stale.
+    is_unconfirmed: bool,
 }
 
 #[derive(Debug)]
@@ -65,6 +67,7 @@ impl WatchedTokens {
             notices: Vec::new(),
             fresh: BTreeSet::new(),
             next: 0,
+            is_unconfirmed: false,
         };
         for (position, id) in (0..).zip(ids) {
             let found = match id.as_ref().map(|id| identify(context, id)) {
@@ -97,6 +100,13 @@ impl WatchedTokens {
             }
         }
         Ok(watched)
+    }
+
+    /// Starts to read a new state. On an unconfirmed one, a token that seems invalid or denied causes
+    /// an error instead of a notice, and the caller must retry on a confirmed state.
+    pub fn begin(&mut self, is_confirmed: bool) {
+        self.fresh.clear();
+        self.is_unconfirmed = !is_confirmed;
     }
 
     /// Whether this event is to be [taken in](Self::shows): cheap, and says yes too often.
@@ -150,8 +160,8 @@ impl WatchedTokens {
     pub fn look_at_next(&mut self, context: Context<'_>, count: usize) -> Result<(), TokenError> {
         for _ in 0..count.min(self.tokens.len()) {
             let position = u32::try_from(self.next).unwrap_or_default();
-            self.next = (self.next + 1) % self.tokens.len();
             self.look(context, position)?;
+            self.next = (self.next + 1) % self.tokens.len();
         }
         Ok(())
     }
@@ -185,6 +195,7 @@ impl WatchedTokens {
             return Ok(());
         };
         match handle.entry(context)? {
+            None if self.is_unconfirmed => return Err(TokenError::InvalidToken),
             None => {
                 token.handle = None;
                 self.notices.push((position, TokenNotice::Ended));
@@ -193,6 +204,9 @@ impl WatchedTokens {
                 // Its policies may be changed back.
                 let is_allowed = is_allowed(context, &entry, &self.action)?;
                 if token.shows_leases && !is_allowed {
+                    if self.is_unconfirmed {
+                        return Err(TokenError::InvalidToken);
+                    }
                     self.notices.push((position, TokenNotice::Denied));
                 }
                 token.shows_leases = is_allowed;

@@ -85,6 +85,44 @@ pub fn list(
     Ok(Listing { leases, next })
 }
 
+/// Like [`list`], for a caller that shows only one level below the prefix: skips the rest of a child
+/// prefix once a lease in it is found. The cost follows the number of children, not of leases.
+pub fn list_children(
+    permit: &Permit<'_, ListLeases>,
+    whose: Whose,
+    after: Option<&NameChain>,
+    limit: usize,
+) -> Result<Listing, LeaseError> {
+    let prefix = permit.action.prefix();
+    let depth = prefix.map_or(0, |prefix| prefix.segments().count());
+    let mut listing = Listing {
+        leases: Vec::new(),
+        next: after.cloned(),
+    };
+    let (mut budget, mut step) = (limit.clamp(1, PAGE_ROWS_MAX), 1);
+    while budget > 0 {
+        let rows = step.min(budget);
+        let page = list(permit, whose, listing.next.as_ref(), rows)?;
+        let path = page.leases.last().map(|lease| lease.id.path());
+        let child = path
+            .filter(|path| path.segments().count() > depth)
+            .map(|path| {
+                let barrier = permit.context.view.barrier();
+                barrier.name_chain(path.segments().take(depth + 1))
+            });
+        listing.leases.extend(page.leases);
+        (listing.next, step) = match (page.next, child) {
+            (Some(next), Some(child)) if next.starts_with(&child) => (Some(child.last_below()), 1),
+            (next, _) => (next, step * 2),
+        };
+        if listing.next.is_none() {
+            break;
+        }
+        budget -= rows;
+    }
+    Ok(listing)
+}
+
 /// Counts the leases under the prefix that the caller may handle, a part at a time.
 pub fn count(
     permit: &Permit<'_, ListLeases>,

@@ -28,7 +28,7 @@ pub use cleanup::{PrefixCursor, PrefixProgress, clean_up_prefix};
 pub use ending::{Irrevocable, IrrevocablePage, irrevocable};
 pub use error::{LeaseError, LeasePrecondition};
 pub use grant::{GrantRequest, Granted, grant};
-pub use list::{Count, CountBy, Group, Listing, count, list};
+pub use list::{Count, CountBy, Group, Listing, count, list, list_children};
 pub use lookup::{LeaseInfo, lookup};
 pub use payload::payload;
 pub(crate) use payload::{is_readable, payload_of};

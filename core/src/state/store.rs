@@ -31,6 +31,11 @@ pub trait Store: Send + Sync {
     /// One record.
     fn get(&self, key: &[u8]) -> Result<Option<Stored>, StoreError>;
 
+    /// Returns the revision that last wrote a record. Implementations should not copy the value.
+    fn mod_revision(&self, key: &[u8]) -> Result<Option<u64>, StoreError> {
+        Ok(self.get(key)?.map(|stored| stored.mod_revision))
+    }
+
     /// The first `limit` records from `start` (inclusive) to `end` (exclusive), in order. Where they are large it may
     /// give fewer, but at least one.
     fn scan(

@@ -132,15 +132,14 @@ impl<'a> View<'a> {
     /// known from memory by its revision.
     pub fn mod_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
         let raw = key_of::<T>(key);
-        let stored = self.store.get(&raw)?;
+        let revision = self.store.mod_revision(&raw)?;
         self.reads.borrow_mut().keys.insert(raw);
-        Ok(stored.map(|stored| stored.mod_revision))
+        Ok(revision)
     }
 
     /// The same, but it doesn't count as read: for rows whose changes another one tells of.
     pub fn peek_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
-        let stored = self.store.get(&key_of::<T>(key))?;
-        Ok(stored.map(|stored| stored.mod_revision))
+        Ok(self.store.mod_revision(&key_of::<T>(key))?)
     }
 
     /// Notes a row as read without reading it: for what is known from memory.

@@ -178,7 +178,7 @@ impl Task {
 /// Where the revisions of a restored state begin: above those that others may have been told of
 /// since the file was saved, and nowhere that another restore of it begins. `None` without
 /// randomness.
-fn after_gap(revision: Revision) -> Option<Revision> {
+pub(crate) fn after_gap(revision: Revision) -> Option<Revision> {
     let mut random = [0; 8];
     aws_lc_rs::rand::fill(&mut random).ok()?;
     let beyond = u64::from_le_bytes(random) % RESTORE_REVISION_GAP;
@@ -231,7 +231,7 @@ pub async fn propose(
     })
 }
 
-fn encode(ops: Vec<Op>) -> wire::Transaction {
+pub(crate) fn encode(ops: Vec<Op>) -> wire::Transaction {
     use wire::operation::Operation;
     let operations = ops
         .into_iter()

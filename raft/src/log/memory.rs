@@ -1,8 +1,13 @@
 //! What the log knows without reading the disk: its ends, the vote, and its newest entries,
 //! so that replication and apply hardly ever read RocksDB. Bounded in bytes.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{
+    collections::VecDeque,
+    ops::Range,
+    time::{Duration, Instant},
+};
 
+use super::sizes::Sizes;
 use crate::{
     limits::LOG_CACHE_BYTES_MAX,
     types::{Entry, LogId, Vote},
@@ -16,6 +21,9 @@ struct Recent {
 #[derive(Default)]
 pub(super) struct Memory {
     pub vote: Option<Vote>,
+    /// When this process last made a vote durable, and how long that took.
+    pub vote_sync: Option<(Instant, Duration)>,
+    pub sizes: Sizes,
     pub committed: Option<LogId>,
     /// Entries up to it are gone.
     pub purged: Option<LogId>,
@@ -48,8 +56,7 @@ impl Memory {
                 Some(_) => after_purge,
                 None => first.unwrap_or(0),
             },
-            recent: VecDeque::new(),
-            recent_bytes: 0,
+            ..Self::default()
         }
     }
 
@@ -91,6 +98,7 @@ impl Memory {
             self.first = entry.log_id.index();
         }
         self.last = Some(entry.log_id);
+        self.sizes.add(entry.log_id.index(), bytes as u64);
         self.recent_bytes += bytes;
         self.recent.push_back(Recent { entry, bytes });
         while self.recent_bytes > LOG_CACHE_BYTES_MAX && self.recent.len() > 1 {
@@ -108,6 +116,7 @@ impl Memory {
             self.recent_bytes -= newest.bytes;
             self.recent.pop_back();
         }
+        self.sizes.truncate(next);
         self.last = keep;
     }
 
@@ -120,6 +129,7 @@ impl Memory {
         {
             self.drop_oldest();
         }
+        self.sizes.purge(upto.index());
         self.purged = Some(upto);
         self.first = upto.index() + 1;
         if self.last.is_none_or(|last| last.index() < upto.index()) {

@@ -4,11 +4,13 @@
 //! - [`memory`]: what is known without reading the disk, and the recent entries.
 //! - [`sync`]: the one thread that makes things durable and tells who waits for it.
 //! - [`open`]: opens the log, and refuses one that lost what was durable.
+//! - [`sizes`]: how many bytes follow an index, for purging by size.
 //! - [`reader`]: reads, for replication and apply.
 
 mod memory;
 mod open;
 mod reader;
+mod sizes;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -21,7 +23,7 @@ use std::{
         mpsc,
     },
     thread::JoinHandle,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -73,6 +75,29 @@ struct Inner {
 }
 
 impl Inner {
+    /// Deletes the entries up to `upto`, without an fsync. Returns whether that moved the end of the
+    /// log, or `None` if they were purged before.
+    fn delete_prefix(&self, upto: LogId) -> io::Result<Option<bool>> {
+        fail::fail_point!("purge::before");
+        let mut batch = WriteBatch::default();
+        let purged = prost::Message::encode_to_vec(&codec::log_id_to_proto(&upto));
+        batch.put(keys::PURGED, purged);
+        batch.delete_range(keys::entry(0), keys::entry(upto.index().saturating_add(1)));
+        let mut memory = self.memory();
+        if memory
+            .purged
+            .is_some_and(|purged| purged.index() >= upto.index())
+        {
+            return Ok(None);
+        }
+        self.db
+            .write_opt(batch, &rocks::log_write())
+            .map_err(io::Error::other)?;
+        let beyond_end = memory.last.is_none_or(|last| last.index() < upto.index());
+        memory.purge(upto);
+        Ok(Some(beyond_end))
+    }
+
     fn memory(&self) -> MutexGuard<'_, Memory> {
         // The sections under this lock don't panic half-way; what they leave is whole.
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
@@ -157,7 +182,24 @@ impl LogStore {
             index = first,
             "a log entry is missing after the purge point; the snapshot covers it"
         );
-        self.call(|done| Job::Purge { upto, done }).await
+        self.clone().purge(upto).await
+    }
+
+    /// Returns the last index to purge so that about `bytes` remain; `None` if the log is smaller.
+    pub fn purge_point_for(&self, bytes: u64) -> Option<u64> {
+        self.inner.memory().sizes.purge_point_for(bytes)
+    }
+
+    /// Returns when the last vote became durable, and how long that took.
+    pub fn last_vote_sync(&self) -> Option<(Instant, Duration)> {
+        self.inner.memory().vote_sync
+    }
+
+    /// Records that `acknowledged` was once durable here although the log lacks it. The log accepts
+    /// no further writes and fails to open from then on.
+    pub async fn mark_reverted(&self, acknowledged: LogId) -> io::Result<()> {
+        self.call(|done| Job::MarkReverted { acknowledged, done })
+            .await
     }
 
     /// Makes durable what is queued and ends the sync thread. What is asked of the log
@@ -277,7 +319,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        self.call(|done| Job::Purge { upto, done }).await
+        let Some(beyond_end) = self.inner.delete_prefix(upto)? else {
+            return Ok(());
+        };
+        let job = |done| Job::Purge {
+            upto,
+            beyond_end,
+            done,
+        };
+        if beyond_end {
+            return self.call(job).await;
+        }
+        // Waiting would hold up heartbeats for several fsyncs. A purge that a crash loses is done
+        // again, and a failure is reported by the next append.
+        let (done, _) = oneshot::channel();
+        self.sync.jobs.send(job(done)).map_err(|_| closed())
     }
 }
 

@@ -92,7 +92,7 @@ impl LogStore {
         let db = DB::open(&rocks::log_options()?, &log_path)?;
         files::sync_dir(&log_path)?;
         check_or_write_format(&db, &marker)?;
-        let memory = load(&db)?;
+        let mut memory = load(&db)?;
         compare(&db, &memory, marker.mark())?;
 
         let stored = [
@@ -102,6 +102,9 @@ impl LogStore {
         let mut bytes = 0;
         for property in stored {
             bytes += db.property_int_value(property)?.unwrap_or(0);
+        }
+        if let Some(last) = memory.last {
+            memory.sizes.add(last.index(), bytes);
         }
         let inner = Arc::new(Inner {
             db,

@@ -36,8 +36,14 @@ pub(super) enum Job {
     Vote { vote: Vote, done: Done },
     /// Cut the log after `keep`.
     Truncate { keep: Option<LogId>, done: Done },
-    /// Drop the log's entries up to `upto`.
-    Purge { upto: LogId, done: Done },
+    /// Make the deletion of the entries up to `upto` durable, and drop their files.
+    Purge {
+        upto: LogId,
+        beyond_end: bool,
+        done: Done,
+    },
+    /// Raise the marker to an entry that the log has lost.
+    MarkReverted { acknowledged: LogId, done: Done },
     /// End.
     Stop,
 }
@@ -47,7 +53,10 @@ impl Job {
     pub fn refuse(self, error: impl Fn() -> io::Error) {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(error())),
-            Self::Vote { done, .. } | Self::Truncate { done, .. } | Self::Purge { done, .. } => {
+            Self::Vote { done, .. }
+            | Self::Truncate { done, .. }
+            | Self::Purge { done, .. }
+            | Self::MarkReverted { done, .. } => {
                 answer(done, Err(error()));
             }
             Self::Stop => {}
@@ -160,7 +169,7 @@ impl SyncThread {
         if !round.appends.is_empty() {
             fail::fail_point!("append::before_sync");
         }
-        let mark = self.marker.mark();
+        let (mark, began) = (self.marker.mark(), Instant::now());
         self.sync(Mark {
             last: round.last.or(mark.last),
             vote: round.vote.or(mark.vote),
@@ -177,7 +186,9 @@ impl SyncThread {
                 "vote saved"
             );
             fail::fail_point!("vote::after_sync");
-            self.inner.memory().vote = Some(vote);
+            let mut memory = self.inner.memory();
+            memory.vote = Some(vote);
+            memory.vote_sync = Some((Instant::now(), began.elapsed()));
         }
         Ok(())
     }
@@ -201,8 +212,21 @@ impl SyncThread {
                 let result = self.guarded(|thread| thread.truncate(keep));
                 answer(done, result);
             }
-            Job::Purge { upto, done } => {
-                let result = self.guarded(|thread| thread.purge(upto));
+            Job::Purge {
+                upto,
+                beyond_end,
+                done,
+            } => {
+                let result = self.guarded(|thread| thread.purge(upto, beyond_end));
+                answer(done, result);
+            }
+            Job::MarkReverted { acknowledged, done } => {
+                let mark = Mark {
+                    last: Some(acknowledged),
+                    ..self.marker.mark()
+                };
+                let result = self.guarded(|thread| thread.sync(mark));
+                self.failed = Some("the log has lost acknowledged entries".to_owned());
                 answer(done, result);
             }
             other => other.refuse(super::closed),
@@ -239,31 +263,8 @@ impl SyncThread {
         Ok(())
     }
 
-    /// Drops the log's beginning. A purge beyond the end (a snapshot was installed) moves
-    /// the end too, so it is made durable with the marker; any other may be lost and done
-    /// again.
-    fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        fail::fail_point!("purge::before");
-        let after = keys::entry(upto.index().saturating_add(1));
-        let mut batch = WriteBatch::default();
-        batch.put(keys::PURGED, codec::log_id_to_proto(&upto).encode_to_vec());
-        batch.delete_range(keys::entry(0), after);
-        let beyond_end = {
-            let mut memory = self.inner.memory();
-            if memory
-                .purged
-                .is_some_and(|purged| purged.index() >= upto.index())
-            {
-                return Ok(());
-            }
-            self.inner
-                .db
-                .write_opt(batch, &rocks::log_write())
-                .map_err(io::Error::other)?;
-            let beyond_end = memory.last.is_none_or(|last| last.index() < upto.index());
-            memory.purge(upto);
-            beyond_end
-        };
+    /// Completes a purge. One beyond the end of the log (after a snapshot install) moves the marker.
+    fn purge(&mut self, upto: LogId, beyond_end: bool) -> io::Result<()> {
         // Files go for good at once: that they are purged must be durable before.
         let mark = self.marker.mark();
         let last = if beyond_end { Some(upto) } else { mark.last };
@@ -274,6 +275,9 @@ impl SyncThread {
             .db
             .delete_file_in_range(keys::entry(0), keys::entry(upto.index()))
             .map_err(io::Error::other)?;
+        // Release the write-ahead log as well, which a quiet node would keep for months.
+        let flushed = self.inner.db.flush_opt(&rocks::flush_in_background());
+        flushed.map_err(io::Error::other)?;
         fail::fail_point!("purge::after");
         Ok(())
     }

@@ -17,16 +17,21 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft::{
     RPCTypes,
     base::BoxStream,
-    errors::RPCError,
+    errors::{RPCError, Unreachable},
     network::RPCOption,
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
 };
 use tenure_proto::internal;
 use tokio::sync::watch;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming, metadata::MetadataValue};
 
 use super::{Network, malformed, wire};
-use crate::{limits::APPEND_STALL_MS, peers::Lane, types::TypeConfig};
+use crate::{
+    limits::APPEND_STALL_MS,
+    peer_server::HEARTBEAT_HEADER,
+    peers::Lane,
+    types::{TypeConfig, Vote},
+};
 
 type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
@@ -45,19 +50,29 @@ where
     let Some(first) = input.next().await else {
         return Ok(stream::empty().boxed());
     };
+    let vote = first.vote;
+    let is_heartbeat = network.append_lane == Lane::Calls;
+    if is_heartbeat {
+        // openraft sends the follower's last acknowledged entry as a heartbeat's predecessor.
+        let progress = network.peers.progress();
+        progress.acknowledge(network.target, vote, first.prev_log_id);
+    }
     let input = stream::iter([first]).chain(input);
-    let stall = match network.append_lane {
-        Lane::Log => option
-            .soft_ttl()
-            .max(Duration::from_millis(APPEND_STALL_MS)),
-        Lane::Calls | Lane::Snapshot => option.soft_ttl(),
+    let stall = match is_heartbeat {
+        true => option.hard_ttl(),
+        false => (option.hard_ttl() * 4).max(Duration::from_millis(APPEND_STALL_MS)),
     };
     let mut client = network.client(network.append_lane)?;
     let (sent, watch_sent) = watch::channel(0);
     let source = Arc::new(Mutex::new(Some(Source { input, sent })));
     // From here on the input is dropped with the answers, or when this call fails.
     let lease = SourceLease(source.clone());
-    let opening = client.append(Feed(source));
+    let mut request = Request::new(Feed(source));
+    if is_heartbeat {
+        let yes = MetadataValue::from_static("yes");
+        request.metadata_mut().insert(HEARTBEAT_HEADER, yes);
+    }
+    let opening = client.append(request);
     let answers = match tokio::time::timeout(stall, opening).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return Err(network.failed(RPCTypes::AppendEntries, stall, &status)),
@@ -65,6 +80,7 @@ where
     };
     let session = Session {
         network,
+        vote,
         answers,
         sent: watch_sent,
         answered: 0,
@@ -136,6 +152,7 @@ impl<S> Drop for SourceLease<S> {
 
 struct Session<'s, S> {
     network: &'s Network,
+    vote: Vote,
     answers: Streaming<internal::AppendResponse>,
     sent: watch::Receiver<u64>,
     answered: u64,
@@ -144,14 +161,15 @@ struct Session<'s, S> {
 }
 
 impl<S> Session<'_, S> {
-    /// The next answer. While one is owed it must come within the stall limit; while none
-    /// is, the stream may rest for any time.
+    /// Returns the next response. While one is outstanding, it or more received bytes must be
+    /// reported within the stall limit. An idle stream has no timeout.
     async fn next(&mut self) -> Option<Answer> {
         loop {
             if *self.sent.borrow_and_update() > self.answered {
                 let message = tokio::time::timeout(self.stall, self.answers.message()).await;
                 return match message {
                     Ok(message) => self.receive(message),
+                    Err(_) if self.is_transferring() => continue,
                     Err(_) => {
                         let error = self.network.timed_out(RPCTypes::AppendEntries, self.stall);
                         Some(Err(error.into()))
@@ -176,6 +194,35 @@ impl<S> Session<'_, S> {
         }
     }
 
+    fn is_transferring(&self) -> bool {
+        let progress = self.network.peers.progress();
+        self.network.append_lane == Lane::Log
+            && progress.received_within(self.network.target, self.stall)
+    }
+
+    /// Records a response before openraft sees it, and turns it into an error if the follower has
+    /// lost entries or holds back a purge for too long.
+    fn check(&self, response: &internal::AppendResponse) -> Answer {
+        let (progress, target) = (self.network.peers.progress(), self.network.target);
+        let result = wire::append_response_from_proto(response).map_err(|e| malformed(&e))?;
+        progress.report(target, response.follower);
+        let problem = match &result {
+            Ok(matched) if self.network.append_lane == Lane::Log => {
+                progress.acknowledge(target, self.vote, *matched);
+                let too_slow = matched.is_some_and(|id| progress.blocks_purge(id.index()));
+                too_slow.then_some("the follower is too far behind and needs a snapshot")
+            }
+            Err(StreamAppendError::Conflict(at)) => progress
+                .detect_reversion(target, self.vote, at.index())
+                .then_some("the follower has lost entries that it acknowledged"),
+            _ => None,
+        };
+        match problem {
+            Some(problem) => Err(Unreachable::new(&Status::unavailable(problem)).into()),
+            None => Ok(result),
+        }
+    }
+
     fn receive(
         &mut self,
         message: Result<Option<internal::AppendResponse>, Status>,
@@ -183,7 +230,7 @@ impl<S> Session<'_, S> {
         match message {
             Ok(Some(answer)) => {
                 self.answered += 1;
-                Some(wire::append_response_from_proto(&answer).map_err(|e| malformed(&e)))
+                Some(self.check(&answer))
             }
             Ok(None) if *self.sent.borrow() > self.answered => {
                 let status = Status::unavailable("the peer ended the stream before it answered");

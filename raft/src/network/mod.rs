@@ -97,7 +97,8 @@ impl Network {
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let limit = option.soft_ttl();
+        // A vote on a slow disk needs all the time that openraft allows.
+        let limit = option.hard_ttl();
         let client = self.client(Lane::Calls)?;
         let mut request = Request::new(message);
         request.set_timeout(limit);

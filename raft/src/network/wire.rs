@@ -117,6 +117,7 @@ pub(crate) fn append_response_to_proto(
     };
     internal::AppendResponse {
         result: Some(result),
+        follower: None,
     }
 }
 

@@ -136,7 +136,7 @@ impl Node {
     }
 
     /// Whether this node is active now: the leader of a term it was activated in, not
-    /// handing over, and heard by a quorum lately.
+    /// handing over, with a working disk, and heard by a quorum lately.
     pub fn is_active(&self) -> bool {
         let Some(core) = self.core() else {
             return false;
@@ -146,6 +146,7 @@ impl Node {
             return false;
         };
         !active.sequencer.is_stopped()
+            && !self.is_disk_stalled()
             && !self.shared.transferring.load(Ordering::Acquire)
             && core
                 .leadership()
@@ -177,12 +178,27 @@ impl Node {
         let (Some(active), Some(core)) = (active, self.core()) else {
             return Err(SubmitError::NotActive);
         };
-        match active.sequencer.submit(txn, deadline).await {
+        let outcome = tokio::select! {
+            biased;
+            outcome = active.sequencer.submit(txn, deadline) => outcome,
+            // The entry stays in the log, and a later leader may still commit it.
+            () = self.unable_to_commit() => return Err(SubmitError::MaybeApplied),
+        };
+        match outcome {
             Ok(revision) => Ok(revision),
             Err(Refusal::Other(error)) => Err(error),
             Err(Refusal::Conflict { changed, .. }) => {
                 Err(self.conflicted(core, &active, changed, deadline).await)
             }
+        }
+    }
+
+    /// Resolves once this node is found not to be active, after one lease at the earliest.
+    async fn unable_to_commit(&self) {
+        let lease = self.shared.config.timing.lease();
+        tokio::time::sleep(lease).await;
+        while self.is_active() {
+            tokio::time::sleep(lease / 4).await;
         }
     }
 
@@ -195,20 +211,12 @@ impl Node {
         deadline: Instant,
     ) -> SubmitError {
         let mut applied = core.state.watch_applied();
-        loop {
-            tokio::select! {
-                biased;
-                _ = applied.wait_for(|now| now.revision >= changed) => {
-                    return SubmitError::Conflict;
-                }
-                () = active.sequencer.stopping() => return SubmitError::NotActive,
-                () = tokio::time::sleep_until(deadline) => return SubmitError::Expired,
-                () = tokio::time::sleep(self.shared.config.timing.lease()) => {
-                    if !self.is_active() {
-                        return SubmitError::NotActive;
-                    }
-                }
-            }
+        tokio::select! {
+            biased;
+            _ = applied.wait_for(|now| now.revision >= changed) => SubmitError::Conflict,
+            () = active.sequencer.stopping() => SubmitError::NotActive,
+            () = tokio::time::sleep_until(deadline) => SubmitError::Expired,
+            () = self.unable_to_commit() => SubmitError::NotActive,
         }
     }
 }

@@ -2,9 +2,12 @@
 //! how they are, keep cluster time right, make snapshots, stand for election when it may,
 //! bring learners in, and let go of leadership that it can't use.
 
-use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::{PoisonError, atomic::Ordering},
+    time::Duration,
+};
 
-use openraft::{ChangeMembers, ServerState, async_runtime::watch::WatchReceiver};
+use openraft::{ServerState, async_runtime::watch::WatchReceiver};
 use tenure_proto::internal as wire;
 use tokio::{
     sync::broadcast::error::RecvError,
@@ -13,18 +16,23 @@ use tokio::{
 use tonic::Status;
 
 use super::{Core, Leadership, Node, status::PeerSample};
-use crate::{clock::SKEW_YIELD_MS, codec, peer_server::says_removed, types::NodeId};
+use crate::{
+    clock::SKEW_YIELD_MS,
+    limits::{LOG_BYTES_KEPT, LOG_BYTES_MAX},
+    peer_server::says_removed,
+    types::NodeId,
+};
 
 /// How often peers are asked how they are.
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 /// How long a peer may take to say it.
-const POLL_WAIT: Duration = Duration::from_millis(400);
+const POLL_WAIT: Duration = Duration::from_secs(1);
 /// How often the other duties are looked at.
-const TICK: Duration = Duration::from_millis(100);
-/// Voters that lost the leader stand this far apart.
-const STAND_APART: Duration = Duration::from_millis(30);
-/// A learner this close to the leader's log becomes a voter.
-const CAUGHT_UP_ENTRIES: u64 = 64;
+pub(super) const TICK: Duration = Duration::from_millis(100);
+/// The first voter stands this long after the lease of a dead leader has expired.
+const STAND_FIRST: Duration = Duration::from_millis(30);
+/// The other voters follow at this interval, which must exceed the one-way latency.
+const STAND_APART: Duration = Duration::from_millis(100);
 /// How long one change of membership may take before it is looked at again.
 const MEMBERSHIP_WAIT: Duration = Duration::from_secs(10);
 /// A leader with a wrong clock yields at most so often.
@@ -33,7 +41,10 @@ const YIELD_EVERY: Duration = Duration::from_secs(60);
 impl Node {
     /// Starts the duties; they end with the node.
     pub(super) fn start_duties(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 7] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 10] = [
+            |node| Box::pin(async move { node.send_heartbeats().await }),
+            |node| Box::pin(async move { node.watchdog().await }),
+            |node| Box::pin(async move { node.watch_for_duplicate().await }),
             |node| Box::pin(async move { node.follow_raft().await }),
             |node| Box::pin(async move { node.follow_time().await }),
             |node| Box::pin(async move { node.poll_peers().await }),
@@ -118,11 +129,26 @@ impl Node {
                 .iter()
                 .filter(|id| **id < own && **id != lost)
                 .count();
-            let wait = self.shared.config.timing.lease() + STAND_APART * (rank as u32 + 1);
+            let wait = self.shared.config.timing.lease() + STAND_FIRST + STAND_APART * rank as u32;
             tokio::time::sleep(wait).await;
             let still = core.raft.server_metrics().borrow_watched().current_leader;
             if still == Some(lost) && self.may_stand(core) {
                 let _ = core.raft.trigger().elect(true).await;
+            }
+        }
+    }
+
+    /// Triggers heartbeats more often than openraft's own timer does (see `options`).
+    async fn send_heartbeats(self) {
+        let Some(core) = self.core() else { return };
+        let mut ticks = interval(Duration::from_millis(
+            self.shared.config.timing.heartbeat_ms,
+        ));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            if core.leadership().is_some() {
+                let _ = core.raft.trigger().heartbeat().await;
             }
         }
     }
@@ -161,26 +187,26 @@ impl Node {
         let asked = members
             .iter()
             .filter(|id| **id != own)
-            .map(|id| async move { (*id, self.ask_peer(core, *id).await) });
+            .map(|id| async move {
+                let answer = self.ask_peer(core, *id).await;
+                // Store it now: a paused peer must not delay the samples of the others.
+                if let Ok(sample) = &answer {
+                    self.shared.samples().insert(*id, sample.clone());
+                }
+                answer
+            });
         let answers = futures_util::future::join_all(asked).await;
         let removed = answers
             .iter()
-            .any(|(_, answer)| answer.as_ref().is_err_and(says_removed));
+            .any(|answer| answer.as_ref().is_err_and(says_removed));
         // One that went on alone (`recover`) knows nobody else: a leader with a quorum that still counts
         // this node in outweighs it.
         let is_counted = self.leads_quorum()
             || answers
                 .iter()
-                .any(|(_, answer)| answer.as_ref().is_ok_and(|peer| peer.leads == Some(true)));
+                .any(|answer| answer.as_ref().is_ok_and(|peer| peer.leads == Some(true)));
         self.hear_of_removal(core, removed && !is_counted);
-        {
-            let mut samples = self.shared.samples();
-            samples.retain(|id, _| members.contains(id));
-            let good = answers
-                .into_iter()
-                .filter_map(|(id, answer)| Some((id, answer.ok()?)));
-            samples.extend(good);
-        }
+        self.shared.samples().retain(|id, _| members.contains(id));
         self.correct_clock(core);
     }
 
@@ -195,6 +221,8 @@ impl Node {
         let answer = answer.into_inner();
         self.shared.peers.hear_of(&answer.found);
         Ok(PeerSample {
+            own_addresses: self.own_addresses_in(&answer),
+            disk_stalled: answer.disk_stalled,
             wall_ms: answer.wall_clock_ms,
             at: core.clock.boottime(),
             unsealed: answer.unsealed,
@@ -240,7 +268,7 @@ impl Node {
             if core.log.bytes_since_purge() >= self.shared.config.snapshot_log_bytes {
                 self.snapshot().await;
             }
-            self.stand_if_allowed().await;
+            self.purge_by_size(core).await;
             self.finish_alone(core).await;
             // What is heard is noted while its leader is known.
             self.quorum();
@@ -272,13 +300,39 @@ impl Node {
         }
     }
 
+    /// Keeps the log within its byte limits, as far as the last snapshot allows.
+    async fn purge_by_size(&self, core: &Core) {
+        let snapshot = core.raft.data_metrics().borrow_watched().snapshot;
+        let Some(snapshot) = snapshot.map(|id| id.index()) else {
+            return;
+        };
+        let point = |bytes| Some(core.log.purge_point_for(bytes)?.min(snapshot));
+        if let Some(index) = point(LOG_BYTES_KEPT) {
+            let _ = core.raft.trigger().purge_log(index).await;
+        }
+        let overdue = point(LOG_BYTES_MAX).unwrap_or(0);
+        self.shared.peers.progress().set_overdue_purge(overdue);
+    }
+
+    /// Returns whether this node should let an election finish before it starts another one: it
+    /// just stepped down, or it just voted and the winner needs time for its own fsyncs.
+    fn defers_election(&self, core: &Core) -> bool {
+        let stand_after = self.shared.stand_after.lock();
+        let stand_after = *stand_after.unwrap_or_else(PoisonError::into_inner);
+        let lease = self.shared.config.timing.lease();
+        let vote_sync = core.log.last_vote_sync();
+        stand_after.is_some_and(|at| Instant::now() < at)
+            || vote_sync.is_some_and(|(at, took)| at.elapsed() < took.min(lease) * 2)
+    }
+
     /// Whether this node may stand for election by itself: unsealed, and past the lease that
     /// a restart forgot (a single voter promised nothing).
     fn may_stand(&self, core: &Core) -> bool {
         let quiet = core.started.elapsed() <= self.shared.config.timing.lease();
         self.shared.unsealed.load(Ordering::Acquire)
             && !self.is_removed()
-            && (!quiet || core.is_single_voter())
+            && !self.shared.stop.is_cancelled()
+            && (core.is_single_voter() || !(quiet || self.defers_election(core)))
     }
 
     /// Tells raft whether it may stand.
@@ -300,11 +354,14 @@ impl Node {
         }
     }
 
-    /// Whether there is a leader that answers. (Raft goes on naming one that died.)
+    /// Returns whether there is a leader that responds and still leads. Raft goes on naming one that
+    /// died or stepped down.
     pub(super) fn leader_lives(&self, core: &Core) -> bool {
         let leader = core.raft.server_metrics().borrow_watched().current_leader;
-        leader
-            .is_some_and(|id| id == core.identity.node_id || self.recent_sample(core, id).is_some())
+        leader.is_some_and(|id| {
+            let sample = self.recent_sample(core, id);
+            id == core.identity.node_id || sample.is_some_and(|peer| peer.leads != Some(false))
+        })
     }
 
     /// A sealed voter stands only when nobody else has for long: it may hold the longest
@@ -312,137 +369,9 @@ impl Node {
     async fn stand_as_last_resort(&self, core: &Core) {
         let votes = core.voters().contains(&core.identity.node_id);
         let sealed = !self.shared.unsealed.load(Ordering::Acquire);
-        if votes && sealed && !core.is_single_voter() {
+        if votes && sealed && !core.is_single_voter() && !self.defers_election(core) {
             tracing::info!("no leader for long: standing for election although sealed");
             let _ = core.raft.trigger().elect(true).await;
         }
     }
-
-    /// Finishes a change of membership that a lost leader left half done, and makes learners
-    /// that have caught up voters. A learner that came back under the name of an older
-    /// member replaces it in the same change.
-    async fn settle_membership(&self, core: &Core) {
-        let Ok(_alone) = self.shared.membership.try_lock() else {
-            return;
-        };
-        let metrics = core.raft.metrics();
-        let (stored, replication, last) = {
-            let now = metrics.borrow_watched();
-            (
-                now.membership_config.clone(),
-                now.replication.clone().unwrap_or_default(),
-                now.last_log_index.unwrap_or(0),
-            )
-        };
-        let membership = stored.membership();
-        if let [_, target] = membership.get_joint_config().as_slice() {
-            let target = target.clone();
-            if let Err(error) = core.raft.change_membership(target, false).await {
-                tracing::warn!(%error, "a half done change of membership could not be finished");
-            }
-            return;
-        }
-        if self.list_moved(core, membership).await {
-            return;
-        }
-        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
-        let ready = membership.nodes().find(|(id, member)| {
-            let matched = replication.get(*id).cloned().flatten();
-            !voters.contains(*id)
-                && matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last)
-                && !self.is_kept_from_voting(core, membership, **id, member)
-        });
-        let Some((id, member)) = ready else { return };
-        let replaced: BTreeSet<NodeId> = membership
-            .nodes()
-            .filter(|(other, known)| *other < id && known.name == member.name)
-            .map(|(other, _)| *other)
-            .collect();
-        let mut target: BTreeSet<NodeId> = voters.difference(&replaced).copied().collect();
-        target.insert(*id);
-        tracing::info!(
-            node = id,
-            name = member.name,
-            ?replaced,
-            "a learner becomes a voter"
-        );
-        let changed = core.raft.change_membership(target, false).await;
-        if let Err(error) = changed {
-            tracing::warn!(%error, node = id, "the learner could not be made a voter");
-            return;
-        }
-        // Learners of the same name that never became voters.
-        let stale: BTreeSet<NodeId> = replaced.difference(&voters).copied().collect();
-        if !stale.is_empty() {
-            let change = ChangeMembers::RemoveNodes(stale);
-            let _ = core.raft.change_membership(change, false).await;
-        }
-    }
-
-    /// Takes a member out of the cluster. The leader must hand over before it is removed.
-    ///
-    /// # Errors
-    /// Not the leader, no such member, the last voter, or no quorum.
-    pub async fn remove(&self, id: NodeId) -> Result<(), RemoveError> {
-        let core = self.core().ok_or(RemoveError::NotLeader)?;
-        core.leadership().ok_or(RemoveError::NotLeader)?;
-        if id == core.identity.node_id {
-            return Err(RemoveError::Leader);
-        }
-        let _alone = self.shared.membership.lock().await;
-        // Its join token must not let it in again.
-        let forgotten = self.forget_join_tokens(id).await;
-        forgotten.map_err(|error| RemoveError::Failed(error.to_string()))?;
-        let stored = core
-            .raft
-            .server_metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
-        let membership = stored.membership();
-        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
-        if !membership.nodes().any(|(known, _)| *known == id) {
-            return Err(RemoveError::Unknown);
-        }
-        let failed = |error: String| RemoveError::Failed(error);
-        if voters.contains(&id) {
-            let rest: BTreeSet<NodeId> = voters.into_iter().filter(|voter| *voter != id).collect();
-            let change = core.raft.change_membership(rest, false);
-            change.await.map_err(|error| failed(error.to_string()))?;
-        } else {
-            let change = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
-            let change = core.raft.change_membership(change, false);
-            change.await.map_err(|error| failed(error.to_string()))?;
-        }
-        Ok(())
-    }
-
-    /// The membership as it is on the wire, for the layer above.
-    pub fn membership(&self) -> Option<wire::Membership> {
-        let core = self.core()?;
-        let stored = core
-            .raft
-            .server_metrics()
-            .borrow_watched()
-            .membership_config
-            .clone();
-        Some(codec::membership_to_proto(stored.membership()))
-    }
-}
-
-/// Why a member was not removed.
-#[derive(Debug, thiserror::Error)]
-pub enum RemoveError {
-    /// Only the leader changes membership.
-    #[error("this node is not the leader")]
-    NotLeader,
-    /// The leader itself: hand over first.
-    #[error("the leader can't be removed: step it down first")]
-    Leader,
-    /// No such member.
-    #[error("no member has this id")]
-    Unknown,
-    /// Raft refused.
-    #[error("{0}")]
-    Failed(String),
 }

@@ -1,14 +1,14 @@
-//! Planned changes of leadership. Openraft never clears a transfer whose target is dead or
-//! behind, and until someone else is elected the leader then serves nothing: so the target
-//! is chosen with care, the wait has a bound, and the next candidate overwrites it.
+//! Planned changes of leadership. openraft never clears a transfer whose target is dead or behind,
+//! and the leader serves nothing meanwhile. So each candidate gets a bounded time, and the leader
+//! steps down if none takes over.
 
 use std::{cmp::Reverse, sync::atomic::Ordering, time::Duration};
 
-use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{async_runtime::watch::WatchReceiver, raft::VoteRequest};
 use tokio::time::timeout;
 
 use super::{Core, Node};
-use crate::types::{LeaderId, NodeId};
+use crate::types::{LeaderId, LogId, NodeId, Vote};
 
 /// Why leadership was not handed over.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -93,11 +93,31 @@ impl Node {
             tracing::warn!(to = candidate, "the hand-over's target did not take over");
             outcome = HandOverError::Failed;
         }
+        if outcome == HandOverError::Failed {
+            self.step_down(core, leadership).await;
+        }
         Err(outcome)
     }
 
+    /// Ends `leadership` without naming a successor; this node can be elected again. Does nothing
+    /// if the node has moved on to a later term.
+    ///
+    /// openraft has no call for this, so the node votes for a nonexistent candidate in the next
+    /// term. That is safe: nobody collects the vote.
+    pub(super) async fn step_down(&self, core: &Core, leadership: LeaderId) {
+        const NOBODY: NodeId = 0;
+        let term = leadership.term + 1;
+        let request = VoteRequest {
+            vote: Vote::new(term, NOBODY),
+            last_log_id: Some(LogId::new(term.into(), 0)),
+            leadership_transfer: true,
+        };
+        // The response waits for an fsync, which may be what hangs.
+        let _ = timeout(self.shared.config.timing.lease(), core.raft.vote(request)).await;
+    }
+
     /// Unsealed voters that answered lately, the most caught up first.
-    fn candidates(&self, core: &Core, target: Option<NodeId>) -> Vec<NodeId> {
+    pub(super) fn candidates(&self, core: &Core, target: Option<NodeId>) -> Vec<NodeId> {
         let metrics = core.raft.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
         let mut candidates: Vec<_> = membership
@@ -106,7 +126,7 @@ impl Node {
             .filter(|id| *id != core.identity.node_id)
             .filter(|id| target.is_none_or(|target| target == *id))
             .filter_map(|id| Some((id, self.recent_sample(core, id)?)))
-            .filter(|(_, sample)| sample.unsealed)
+            .filter(|(_, sample)| sample.unsealed && !sample.disk_stalled)
             .collect();
         candidates.sort_by_key(|(id, sample)| (Reverse(sample.last_log_index), *id));
         candidates.into_iter().map(|(id, _)| id).collect()

@@ -8,16 +8,19 @@
 mod active;
 mod addresses;
 mod admit;
+mod duplicate;
 mod duties;
 mod hand_over;
 mod join;
 mod join_token;
+mod membership;
 mod names;
 mod peer;
 mod quorum;
 mod restore;
 mod start;
 mod status;
+mod watchdog;
 
 use std::{
     collections::BTreeMap,
@@ -38,9 +41,9 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::join::FIRST_MEMBERS_FILE;
 pub use self::{
     active::ActivateError,
-    duties::RemoveError,
     hand_over::HandOverError,
     join::{ChallengeSolver, JoinCredential, JoinError, JoinGate, TokensOnly},
+    membership::RemoveError,
     quorum::{QUORUM_SILENCE_MAX, Quorum},
     restore::{Restore, RestoreError, Verified},
     status::{DiskSpace, MemberStatus, NodeStatus, SAMPLE_AGE_MAX},
@@ -112,6 +115,9 @@ pub enum StartError {
     /// Raft refused.
     #[error("raft: {0}")]
     Raft(String),
+    /// Another running process has this node's identity.
+    #[error("{0}")]
+    Duplicate(String),
     /// The node belongs to a cluster already.
     #[error("this node already belongs to a cluster")]
     Initialized,
@@ -166,6 +172,12 @@ pub(crate) struct Shared {
     removal_heard: Mutex<Option<Duration>>,
     /// Whether that is sure.
     removed: AtomicBool,
+    /// Set while this follower is too far behind its leader to serve reads.
+    lagging: AtomicBool,
+    /// This node does not stand for election before then: it gave up leadership.
+    stand_after: Mutex<Option<Instant>>,
+    /// Identifies this process among processes with the same data: see [`duplicate`].
+    started_ns: u64,
     leadership: watch::Sender<Leadership>,
     stop: CancellationToken,
 }

@@ -5,7 +5,6 @@ use std::{path::Path, sync::atomic::Ordering};
 use bytes::Bytes;
 use openraft::Raft;
 use tenure_proto::internal as wire;
-use tokio::time::Instant;
 use tonic::Status;
 
 use super::Node;
@@ -14,7 +13,7 @@ use crate::{
     peer_server::{PeerHandler, async_trait},
     reads::{Confirm, Consistency},
     state::StateMachine,
-    types::{NodeId, TypeConfig},
+    types::{LogId, NodeId, TypeConfig},
 };
 
 #[async_trait]
@@ -35,12 +34,45 @@ impl PeerHandler for Node {
     /// voter has promised nothing to anyone.
     fn votes_allowed(&self) -> bool {
         self.core().is_some_and(|core| {
-            Instant::now().duration_since(core.started) > self.shared.config.timing.lease()
+            core.started.elapsed() > self.shared.config.timing.lease()
+                && !self.shared.stop.is_cancelled()
         })
     }
 
     fn leads_quorum(&self) -> bool {
         Node::leads_quorum(self)
+    }
+
+    fn follower_state(&self) -> wire::FollowerState {
+        wire::FollowerState {
+            lease_ms: self.shared.config.timing.election_max_ms,
+            received_bytes: self.shared.peers.progress().received(),
+            last_log_index: self.core().map_or(0, |core| core.log.last_index()),
+        }
+    }
+
+    fn disk_stalled(&self) -> bool {
+        self.is_disk_stalled()
+    }
+
+    /// The node may have forgotten votes as well, so it must never vote or count for a quorum again.
+    fn log_reverted(&self, acknowledged: LogId) {
+        let Some(core) = self.core() else { return };
+        core.raft.runtime_config().elect(false);
+        tracing::error!(
+            acknowledged = acknowledged.index(),
+            found = core.log.last_index(),
+            "stopping: the Raft log lacks entries that this node acknowledged, so its data \
+             directory is an older copy. Empty the directory and join the cluster as a new node"
+        );
+        // A task of its own: the leader's request can time out first.
+        let (log, stop) = (core.log.clone(), self.shared.stop.clone());
+        tokio::spawn(async move {
+            if let Err(error) = log.mark_reverted(acknowledged).await {
+                tracing::error!(%error, "failed to mark the Raft log as incomplete");
+            }
+            stop.cancel();
+        });
     }
 
     async fn read_index(&self) -> Result<wire::ReadIndexResponse, Status> {
@@ -86,6 +118,9 @@ impl PeerHandler for Node {
             peer_address: self.shared.config.peer_address.clone(),
             api_address: self.shared.config.api_address.clone(),
             found: Vec::new(),
+            disk_stalled: self.is_disk_stalled(),
+            name: self.shared.config.name.clone(),
+            started_ns: self.shared.started_ns,
         }
     }
 

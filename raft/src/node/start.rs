@@ -73,6 +73,9 @@ impl Node {
                 quorum_heard: Mutex::default(),
                 removal_heard: Mutex::default(),
                 removed: AtomicBool::new(false),
+                lagging: AtomicBool::new(false),
+                stand_after: Mutex::default(),
+                started_ns: super::duplicate::now_ns(),
                 leadership: watch::Sender::default(),
                 stop: CancellationToken::new(),
             }),
@@ -141,6 +144,11 @@ impl Node {
             }
             self.trust_first_members();
             self.trust_members();
+            // Before the other members learn of this process's address.
+            if let Some(problem) = self.find_original(&[]).await {
+                self.shutdown().await;
+                return Err(StartError::Duplicate(problem));
+            }
             self.start_duties();
             Ok(())
         })

@@ -40,6 +40,10 @@ pub(crate) struct PeerSample {
     pub api_address: String,
     /// Whether it leads and has a quorum, if it says so.
     pub leads: Option<bool>,
+    /// Whether an fsync of its log is overdue.
+    pub disk_stalled: bool,
+    /// Addresses at which it has found this node's key.
+    pub own_addresses: Vec<String>,
 }
 
 /// A member as this node sees it.

@@ -10,6 +10,7 @@ use std::{
 
 use futures_util::future::Either;
 use http::{Request, Response};
+use http_body_util::BodyExt;
 use tenure_proto::internal::join_service_server;
 use tonic::{
     Code, Status,
@@ -18,7 +19,7 @@ use tonic::{
 };
 use tower::{Layer, Service};
 
-use super::{PeerCaller, PeerHandler, PeerIdentity, PeerKey};
+use super::{HEARTBEAT_HEADER, PeerCaller, PeerHandler, PeerIdentity, PeerKey};
 use crate::{
     limits::FORMAT,
     peers::{CLUSTER_HEADER, FORMAT_HEADER, Peers},
@@ -81,7 +82,7 @@ where
                 if let Some(identity) = identity {
                     request.extensions_mut().insert(identity);
                 }
-                Either::Right(self.inner.call(request))
+                Either::Right(self.inner.call(self.layer.count_replication(request)))
             }
             Err(status) => Either::Left(ready(Ok(status.into_http()))),
         }
@@ -89,6 +90,24 @@ where
 }
 
 impl GuardLayer {
+    /// Counts log and snapshot bytes as they arrive, so that the leader can tell a slow transfer
+    /// from a stalled one.
+    fn count_replication(&self, request: Request<Body>) -> Request<Body> {
+        let method = request.uri().path().rsplit('/').next();
+        let replicates = matches!(method, Some("Append" | "InstallSnapshot"));
+        if !replicates || request.headers().contains_key(HEARTBEAT_HEADER) {
+            return request;
+        }
+        let peers = self.peers.clone();
+        request.map(|body| {
+            Body::new(body.map_frame(move |frame| {
+                let bytes = frame.data_ref().map_or(0, |data| data.len());
+                peers.progress().add_received(bytes);
+                frame
+            }))
+        })
+    }
+
     fn check(&self, request: &Request<Body>) -> Result<(PeerKey, Option<PeerIdentity>), Status> {
         let Some(PeerCaller { key, .. }) = request.extensions().get::<PeerCaller>() else {
             return Err(Status::unauthenticated("the connection has no proven key"));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use openraft::Raft;
 use tenure_places::Network;
 use tenure_proto::internal::{
-    ChallengeResponse, HandOverRequest, HandOverResponse, JoinRequest, JoinResponse,
+    ChallengeResponse, FollowerState, HandOverRequest, HandOverResponse, JoinRequest, JoinResponse,
     PeerStatusResponse, ReadIndexResponse, join_service_server::JoinServiceServer,
     raft_service_server::RaftServiceServer,
 };
@@ -23,14 +23,15 @@ use crate::{
     limits,
     peers::{Peers, follow_refusals},
     state::StateMachine,
-    types::{NodeId, TypeConfig},
+    types::{LogId, NodeId, TypeConfig},
 };
 
-pub(crate) use self::guard::says_removed;
+pub(crate) use self::{guard::says_removed, heartbeat::HEARTBEAT_HEADER};
 pub use tonic::async_trait;
 
 mod accept;
 mod guard;
+mod heartbeat;
 mod join_service;
 mod raft_service;
 mod receive;
@@ -77,6 +78,12 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Whether this node leads and a quorum has answered it within its lease: its word on who is a
     /// member is the cluster's.
     fn leads_quorum(&self) -> bool;
+    /// Returns what this node reports to its leader with each append response.
+    fn follower_state(&self) -> FollowerState;
+    /// Returns whether an fsync of the log is overdue.
+    fn disk_stalled(&self) -> bool;
+    /// Called when the log lacks an entry that this node has acknowledged to its current leader.
+    fn log_reverted(&self, acknowledged: LogId);
     /// An index that covers everything acknowledged by now, confirmed with a quorum.
     async fn read_index(&self) -> Result<ReadIndexResponse, Status>;
     /// How the node is.
@@ -137,7 +144,7 @@ pub async fn serve(
         .http2_max_header_list_size(limits::PEER_HEADER_LIST_BYTES_MAX)
         .http2_keepalive_interval(Some(interval))
         .http2_keepalive_timeout(Some(Duration::from_millis(
-            limits::PEER_KEEPALIVE_TIMEOUT_MS,
+            limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS,
         )))
         .add_routes(extra)
         .add_service(raft)

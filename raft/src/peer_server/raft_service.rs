@@ -15,7 +15,9 @@ use tenure_proto::internal::{
 };
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
-use super::{PeerHandler, PeerIdentity, PeerKey, RaftHandle, receive::Receiver};
+use super::{
+    HEARTBEAT_HEADER, PeerHandler, PeerIdentity, PeerKey, RaftHandle, heartbeat, receive::Receiver,
+};
 use crate::{
     codec::{CodecError, stored_membership_to_proto},
     network::wire,
@@ -164,10 +166,28 @@ impl RaftService for Service {
     ) -> Result<Response<Self::AppendStream>, Status> {
         let raft = self.raft()?;
         let caller = self.caller(request.extensions())?;
+        if self.handler.disk_stalled() {
+            // Accepted entries would accumulate in memory, and the leader must not count this node.
+            return Err(Status::unavailable("an fsync on this node is overdue"));
+        }
+        let is_heartbeat = request.metadata().contains_key(HEARTBEAT_HEADER);
         let (failure, failed) = tokio::sync::oneshot::channel();
         let requests = accepted_requests(request.into_inner(), caller, failure);
-        let answers = raft.stream_append(requests).map(|result| match result {
-            Ok(result) => Ok(wire::append_response_to_proto(&result)),
+        let results = if is_heartbeat {
+            let handler = Arc::clone(&self.handler);
+            let handle = move |rpc| heartbeat::handle(raft.clone(), Arc::clone(&handler), rpc);
+            requests.then(handle).boxed()
+        } else {
+            raft.stream_append(requests)
+                .map(|result| Ok(result?))
+                .boxed()
+        };
+        let handler = Arc::clone(&self.handler);
+        let answers = results.map(move |result| match result {
+            Ok(result) => Ok(AppendResponse {
+                follower: Some(handler.follower_state()),
+                ..wire::append_response_to_proto(&result)
+            }),
             Err(fatal) => Err(stopped(fatal)),
         });
         // After the answers to all that was accepted: why the rest wasn't.

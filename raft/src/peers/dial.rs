@@ -15,7 +15,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-use super::book::AddressBook;
+use super::{Lane, book::AddressBook};
 use crate::{limits, tls};
 
 /// Authority of every request on the peer port; where a channel leads is its own business.
@@ -53,10 +53,14 @@ impl Place {
 }
 
 /// A channel that connects when it is used.
-pub(super) fn lazy_channel(place: Place, config: Arc<ClientConfig>) -> Channel {
+pub(super) fn lazy_channel(place: Place, config: Arc<ClientConfig>, lane: Lane) -> Channel {
+    let keepalive_timeout_ms = match lane {
+        Lane::Calls => limits::PEER_KEEPALIVE_TIMEOUT_MS,
+        Lane::Forward | Lane::Log | Lane::Snapshot => limits::PEER_BULK_KEEPALIVE_TIMEOUT_MS,
+    };
     Endpoint::from_static(ORIGIN)
         .http2_keep_alive_interval(Duration::from_millis(limits::PEER_KEEPALIVE_INTERVAL_MS))
-        .keep_alive_timeout(Duration::from_millis(limits::PEER_KEEPALIVE_TIMEOUT_MS))
+        .keep_alive_timeout(Duration::from_millis(keepalive_timeout_ms))
         .keep_alive_while_idle(true)
         .initial_stream_window_size(limits::PEER_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(limits::PEER_CONNECTION_WINDOW_BYTES)

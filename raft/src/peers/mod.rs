@@ -27,6 +27,7 @@ use crate::{
 mod book;
 mod dial;
 mod inbound;
+mod progress;
 mod refresh;
 mod stamp;
 mod trust;
@@ -36,6 +37,7 @@ pub(crate) use book::is_word;
 use dial::Place;
 pub(crate) use dial::tune;
 pub(crate) use inbound::{Admission, Inbound, InboundSlot};
+pub(crate) use progress::Progress;
 pub(crate) use refresh::follow_refusals;
 pub use stamp::Stamp;
 pub(crate) use stamp::{CLUSTER_HEADER, FORMAT_HEADER};
@@ -78,8 +80,10 @@ pub enum JoinPin {
 /// stand in line before another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
-    /// Heartbeats, votes and all other calls.
+    /// Heartbeats, votes and other small calls.
     Calls,
+    /// Client requests that a standby forwards.
+    Forward,
     /// Replication of the log.
     Log,
     /// Snapshots.
@@ -102,6 +106,7 @@ struct Shared {
     links: Mutex<HashMap<(NodeId, Lane), Link>>,
     inbound: Arc<Inbound>,
     refusals: watch::Sender<u64>,
+    progress: Progress,
 }
 
 struct Link {
@@ -137,6 +142,7 @@ impl Peers {
                 links: Mutex::default(),
                 inbound: Arc::default(),
                 refusals: watch::Sender::new(0),
+                progress: Progress::default(),
             }),
         })
     }
@@ -193,6 +199,7 @@ impl Peers {
         });
         let inbound = &self.shared.inbound;
         inbound.know_only(|id| now.members.contains_key(&id));
+        self.progress().retain(|id| now.members.contains_key(&id));
         self.shared.book.retain(|key| now.by_key.contains_key(key));
         for (key, id) in &before.by_key {
             // A key that passed to another id starts over too: streams carry their id.
@@ -226,7 +233,7 @@ impl Peers {
     /// The channel to a member for calls. It is the same one until the member's address or
     /// key changes, and leads to the member wherever it was found.
     pub fn channel(&self, id: NodeId) -> Result<PeerChannel, PeerError> {
-        self.lane(id, None, Lane::Calls)
+        self.lane(id, None, Lane::Forward)
     }
 
     /// A client for the calls of `RaftService` on a member.
@@ -275,7 +282,8 @@ impl Peers {
             public_key: member.public_key.clone(),
             listed: member.peer_address.as_str().into(),
         };
-        let channel = InterceptedService::new(dial::lazy_channel(place, config), self.stamp());
+        let channel =
+            InterceptedService::new(dial::lazy_channel(place, config, lane), self.stamp());
         let link = Link {
             address: member.peer_address.clone(),
             public_key: member.public_key.clone(),
@@ -303,7 +311,7 @@ impl Peers {
                 source,
             })?;
         let config = self.shared.tls.client(Pin::Key(public_key.clone()))?;
-        let channel = dial::lazy_channel(Place::Address(address.into()), config);
+        let channel = dial::lazy_channel(Place::Address(address.into()), config, Lane::Calls);
         Ok((InterceptedService::new(channel, self.stamp()), public_key))
     }
 
@@ -373,6 +381,10 @@ impl Peers {
 
     pub(crate) fn note_refusal(&self) {
         self.shared.refusals.send_modify(|count| *count += 1);
+    }
+
+    pub(crate) fn progress(&self) -> &Progress {
+        &self.shared.progress
     }
 
     pub(crate) fn tls(&self) -> &TlsContext {

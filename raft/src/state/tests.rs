@@ -476,3 +476,47 @@ async fn range_deletions_do_not_accumulate_in_the_memtable() {
     let entries = entries.unwrap().unwrap();
     assert!(entries < DELETIONS / 4, "{entries} entries");
 }
+
+#[tokio::test]
+async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
+    let dir = TempDir::new().unwrap();
+    let (state, mut machine, _) = open(dir.path());
+    let keys = || (0..10_000_u32).map(|n| [b"\x02j".as_slice(), &n.to_be_bytes()].concat());
+    let puts = keys().map(|key| put(&key, b"", None)).collect();
+    let deletes = keys().map(|key| Op::Delete(key.into())).collect();
+    let entries = vec![
+        normal(1, &command(1, 1, vec![puts])),
+        normal(2, &command(2, 2, vec![deletes])),
+    ];
+    apply(&mut machine, entries).await.unwrap();
+    assert!(
+        state
+            .view()
+            .unwrap()
+            .scan(b"\x02j", b"\x02k", 1)
+            .unwrap()
+            .is_empty()
+    );
+    // RocksDB acts on what the scan found at the next write.
+    apply(&mut machine, vec![one_put(3)]).await.unwrap();
+
+    let generation = Arc::clone(state.view().unwrap().generation());
+    let stored_rows = || {
+        let db = generation.db().unwrap();
+        let in_memory = ["active-mem-table", "imm-mem-tables"].map(|table| {
+            let property = format!("rocksdb.num-entries-{table}");
+            db.property_int_value(property.as_str()).unwrap().unwrap()
+        });
+        let files = db.live_files().unwrap();
+        in_memory.iter().sum::<u64>() + files.iter().map(|file| file.num_entries).sum::<u64>()
+    };
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while stored_rows() > 100 {
+        assert!(
+            Instant::now() < deadline,
+            "{} rows are stored",
+            stored_rows()
+        );
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}

@@ -85,6 +85,16 @@ impl PeerHandler for Handler {
         self.leads_quorum.load(Ordering::SeqCst)
     }
 
+    fn follower_state(&self) -> tenure_proto::internal::FollowerState {
+        Default::default()
+    }
+
+    fn disk_stalled(&self) -> bool {
+        false
+    }
+
+    fn log_reverted(&self, _acknowledged: tenure_raft::types::LogId) {}
+
     async fn read_index(&self) -> Result<ReadIndexResponse, Status> {
         Ok(ReadIndexResponse {
             index: 7,

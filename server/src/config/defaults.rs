@@ -11,13 +11,22 @@ pub const CLUSTER_PORT: u16 = 8201;
 pub const DEFAULT_LEASE_TTL: Duration = Duration::from_secs(768 * 3600);
 /// Longest lease and token TTL: Vault's.
 pub const MAX_LEASE_TTL: Duration = Duration::from_secs(768 * 3600);
-/// Leader to follower: often enough that four are lost before anyone stands for election.
+/// Interval between heartbeats.
 pub const HEARTBEAT_MS: u64 = 50;
-/// Shortest wait before an election. With the maximum it puts the gap after a killed leader below
-/// one second, and lets a disk stall for a quarter of one.
-pub const ELECTION_MIN_MS: u64 = 250;
-/// Longest wait before an election, and the leader's lease.
-pub const ELECTION_MAX_MS: u64 = 500;
+/// Shortest election timeout, if neither timeout is configured.
+pub const ELECTION_MIN_MS: u64 = election_min_ms(ELECTION_MAX_MS);
+/// Longest election timeout, and the lease that a voter promises its leader.
+pub const ELECTION_MAX_MS: u64 = 1_000;
+
+/// Returns the default shortest election timeout for a longest one. The floor is the default of
+/// earlier releases, so that their configurations stay valid.
+pub const fn election_min_ms(election_max_ms: u64) -> u64 {
+    match election_max_ms * 3 / 4 {
+        ..250 => 250,
+        scaled => scaled,
+    }
+}
+
 /// Bounds of what the configuration accepts for these three.
 pub const TIMING_MS: std::ops::RangeInclusive<u64> = 10..=60_000;
 /// Heartbeats that fit into the shortest election timeout, at least: fewer, and one lost packet

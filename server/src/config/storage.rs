@@ -137,16 +137,15 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
 
 fn read_timing(section: Section, warnings: &mut Vec<String>) -> Result<RaftTiming, ConfigError> {
     let mut section = section.with(&keys::PERFORMANCE);
-    let mut timing = RaftTiming::default();
-    for (key, slot) in [
-        ("heartbeat_ms", &mut timing.heartbeat_ms),
-        ("election_min_ms", &mut timing.election_min_ms),
-        ("election_max_ms", &mut timing.election_max_ms),
-    ] {
-        if let Some(milliseconds) = section.number(key)? {
-            *slot = milliseconds;
-        }
-    }
+    let heartbeat_ms = section.number("heartbeat_ms")?;
+    let election_min_ms = section.number("election_min_ms")?;
+    let election_max_ms = section.number("election_max_ms")?;
+    let election_max_ms = election_max_ms.unwrap_or(defaults::ELECTION_MAX_MS);
+    let timing = RaftTiming {
+        heartbeat_ms: heartbeat_ms.unwrap_or(defaults::HEARTBEAT_MS),
+        election_min_ms: election_min_ms.unwrap_or(defaults::election_min_ms(election_max_ms)),
+        election_max_ms,
+    };
     if timing.election_min_ms < timing.heartbeat_ms * defaults::HEARTBEATS_PER_ELECTION_MIN {
         return Err(section.error(
             "election_min_ms",

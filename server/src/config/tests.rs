@@ -374,11 +374,11 @@ fn bad_input_is_refused_with_key_and_line() {
             "write it at the top of the file",
         ),
         (
-            storage("performance { heartbeat_ms = 200 }"),
+            storage("performance { heartbeat_ms = 300 }"),
             "at least three times",
         ),
         (
-            storage("performance {\n election_min_ms = 600\n }"),
+            storage("performance {\n election_min_ms = 1200\n }"),
             "election_max_ms: must be above",
         ),
         (

@@ -29,6 +29,12 @@ const NO_QUORUM: &str = "no_quorum";
 const REMOVED: &str = "removed_from_cluster";
 /// The disk of the data folder has little room left.
 const DISK_NEARLY_FULL: &str = "disk_nearly_full";
+/// An fsync of the Raft log is overdue.
+const DISK_STALLED: &str = "disk_stalled";
+/// This standby is too far behind to serve reads.
+const REPLICATION_LAG: &str = "replication_lag";
+/// A member was restarted from an older copy of its data directory.
+const MEMBER_LOST_DATA: &str = "member_lost_data";
 
 /// Looks at the node for as long as it runs.
 pub async fn look_after(on: Arc<Instance>, state: watch::Sender<HealthState>) {
@@ -44,7 +50,11 @@ pub async fn look_after(on: Arc<Instance>, state: watch::Sender<HealthState>) {
         let is_audited = on.audit.look(&on.problems);
         unaudited.look(is_audited || !active, node);
         // Between two leaders it serves, too: calls wait for the next one.
-        let ready = unsealed && quorum == Quorum::Held && is_audited;
+        let ready = unsealed
+            && quorum == Quorum::Held
+            && is_audited
+            && !node.is_disk_stalled()
+            && !node.is_lagging();
         state.send_if_modified(|known| {
             let now = HealthState { ready, active };
             std::mem::replace(known, now) != now
@@ -56,6 +66,7 @@ pub async fn look_after(on: Arc<Instance>, state: watch::Sender<HealthState>) {
         let is_lost = quorum == Quorum::Lost && quorum_seen.elapsed() >= QUORUM_SILENCE_MAX;
         tell_quorum(&on.problems, quorum, is_lost);
         tell_disk(&on.problems, node.disk());
+        report_replication(&on.problems, node);
         let gauges = &on.metrics.store;
         gauges.active.set(i64::from(active));
         gauges.unsealed.set(i64::from(unsealed));
@@ -116,6 +127,36 @@ fn tell_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
             "the cluster has removed this node, for good. To come back it joins as a new node, with \
              an empty data folder",
         );
+    }
+}
+
+fn report_replication(problems: &Problems, node: &Node) {
+    let report = |kind, present: bool, text: &str| match present {
+        true => problems.set(kind, text),
+        false => problems.clear(kind),
+    };
+    report(
+        DISK_STALLED,
+        node.is_disk_stalled(),
+        "an fsync of the Raft log is overdue, so this node cannot store writes. Check the volume \
+         of its data directory",
+    );
+    report(
+        REPLICATION_LAG,
+        node.is_lagging(),
+        "this node is too far behind the leader to serve reads. If it does not catch up, check \
+         its disk and its link to the leader",
+    );
+    match node.reverted_members().join(", ") {
+        names if names.is_empty() => problems.clear(MEMBER_LOST_DATA),
+        names => problems.set(
+            MEMBER_LOST_DATA,
+            format!(
+                "these members lack Raft entries that they acknowledged, so they were started from \
+                 an older copy of their data: {names}. Empty their data directories and let them \
+                 join as new nodes"
+            ),
+        ),
     }
 }
 

@@ -256,7 +256,9 @@ fn remove_error(error: &RemoveError) -> Error {
         RemoveError::NotLeader => return Error::no_active_node(),
         RemoveError::Leader => (Code::FailedPrecondition, "LEADER"),
         RemoveError::Unknown => (Code::NotFound, "NO_SUCH_MEMBER"),
-        RemoveError::Failed(_) => (Code::FailedPrecondition, "NOT_REMOVED"),
+        RemoveError::LosesQuorum(_) | RemoveError::Failed(_) => {
+            (Code::FailedPrecondition, "NOT_REMOVED")
+        }
     };
     let mut refusal = Error::new(code, reason, error.to_string());
     if let RemoveError::Failed(_) = error {

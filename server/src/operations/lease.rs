@@ -208,21 +208,15 @@ impl Call for v1::ListLeasesRequest {
         permit: &Permit<'_, ListLeases>,
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        if self.irrevocable {
-            return irrevocable(permit, self);
-        }
-        let after = page_start(&self.page_token, NameChain::from_slice)?;
-        let limit = page_rows(self.page_size);
-        let whose = match self.readable {
-            true => Whose::Readable,
-            false => Whose::Handled,
-        };
-        let page = lease::list(permit, whose, after.as_ref(), limit)?;
-        Ok(Planned::answer(v1::ListLeasesResponse {
-            leases: page.leases.into_iter().map(summary).collect(),
-            next_page_token: page_token(page.next.as_ref().map(NameChain::as_bytes)),
-            revision: scope.context.view.revision(),
-        }))
+        list_page(self, permit, scope, lease::list)
+    }
+
+    fn plan_reduced(
+        &self,
+        permit: &Permit<'_, ListLeases>,
+        scope: &Scope<'_>,
+    ) -> Result<Planned<Self::Answer>, Error> {
+        list_page(self, permit, scope, lease::list_children)
     }
 
     fn next_page(&self, answer: &Self::Answer) -> Option<Self> {
@@ -419,6 +413,34 @@ pub fn child(prefix: &str, id: &str) -> Option<String> {
         Some((folder, _)) => format!("{folder}/"),
         None => below.to_owned(),
     })
+}
+
+/// Plans one page of leases, read by `list`.
+fn list_page(
+    request: &v1::ListLeasesRequest,
+    permit: &Permit<'_, ListLeases>,
+    scope: &Scope<'_>,
+    list: impl FnOnce(
+        &Permit<'_, ListLeases>,
+        Whose,
+        Option<&NameChain>,
+        usize,
+    ) -> Result<lease::Listing, lease::LeaseError>,
+) -> Result<Planned<v1::ListLeasesResponse>, Error> {
+    if request.irrevocable {
+        return irrevocable(permit, request);
+    }
+    let after = page_start(&request.page_token, NameChain::from_slice)?;
+    let whose = match request.readable {
+        true => Whose::Readable,
+        false => Whose::Handled,
+    };
+    let page = list(permit, whose, after.as_ref(), page_rows(request.page_size))?;
+    Ok(Planned::answer(v1::ListLeasesResponse {
+        leases: page.leases.into_iter().map(summary).collect(),
+        next_page_token: page_token(page.next.as_ref().map(NameChain::as_bytes)),
+        revision: scope.context.view.revision(),
+    }))
 }
 
 pub(super) fn lease_id(text: &str) -> Result<LeaseId, Error> {

@@ -36,7 +36,7 @@ pub(super) fn plan<C: Call>(
     permit: &Permit<'_, C::Action>,
     scope: &Scope<'_>,
 ) -> Result<Planned<C::Answer>, Error> {
-    let mut planned = call.plan(permit, scope)?;
+    let mut planned = call.plan_reduced(permit, scope)?;
     call.reduce(&mut planned.answer);
     show(&mut planned.answer)?;
     let mut next = call.next_page(&planned.answer);
@@ -119,7 +119,8 @@ fn page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
     };
     let scope = Scope { context, ..*scope };
     let permit = call.authorize(&scope)?;
-    call.plan(&permit, &scope).map(|planned| planned.answer)
+    call.plan_reduced(&permit, &scope)
+        .map(|planned| planned.answer)
 }
 
 /// Other tasks of this thread go on elsewhere while a long list is read.

@@ -134,6 +134,16 @@ pub trait Call: Rpc {
     /// Puts into a planned answer what another system has drawn since: the text of a JSON object.
     fn complete(_answer: &mut Self::Answer, _drawn: Vec<u8>) {}
 
+    /// Plans one page of a list that is requested as a whole. It may skip rows that
+    /// [`reduce`](Self::reduce) would drop.
+    fn plan_reduced(
+        &self,
+        permit: &Permit<'_, Self::Action>,
+        scope: &Scope<'_>,
+    ) -> Result<Planned<Self::Answer>, Error> {
+        self.plan(permit, scope)
+    }
+
     /// The call for the next page, if its answer is one of several.
     fn next_page(&self, _answer: &Self::Answer) -> Option<Self> {
         None

@@ -17,7 +17,7 @@ use tenure_proto::{
 };
 use tenure_raft::{
     limits::{FORMAT, PEER_MESSAGE_BYTES_MAX},
-    node::Node,
+    node::{Leadership, Node, Quorum},
     peers::PeerChannel,
 };
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ use tonic::{ConnectError, Request, Status};
 use tonic_types::StatusExt;
 
 use super::{Access, Answer, CallKind, Context};
-use crate::error::Error;
+use crate::{error::Error, limits::FORWARD_GRACE_MS};
 
 /// Sends a call to the leader and gives back its answer.
 ///
@@ -42,6 +42,7 @@ pub async fn send(
         true => Access::Write,
         false => kind.access,
     };
+    let leadership = *node.leadership().borrow();
     let (channel, call) = to_leader(node, kind.method, body, context)?;
     let left = Duration::from_millis(call.timeout_ms);
     let mut request = Request::new(call);
@@ -49,7 +50,12 @@ pub async fn send(
     let mut client = ForwardServiceClient::new(channel)
         .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
-    match tokio::time::timeout(left, client.forward(request)).await {
+    let outcome = tokio::select! {
+        biased;
+        outcome = tokio::time::timeout(left, client.forward(request)) => outcome,
+        () = leader_gone(node, leadership) => return Err(Error::active_node_lost(maybe(access)).into()),
+    };
+    match outcome {
         Ok(Ok(answer)) => {
             let answer = answer.into_inner();
             Ok(Answer::of(answer.body, answer.wrap_info)?)
@@ -63,6 +69,23 @@ pub async fn send(
         Ok(Err(status)) if never_sent(&status) => Err(Error::no_active_node().into()),
         Ok(Err(status)) => Err(lost(access, &status)),
         Err(_) => Err(Error::deadline(maybe(access)).into()),
+    }
+}
+
+/// Resolves when a forwarded call should no longer wait for the leader of `leadership`. A leader that
+/// hangs may keep its connection open. One that hands over in order responds within the grace period.
+async fn leader_gone(node: &Node, leadership: Leadership) {
+    let grace = Duration::from_millis(FORWARD_GRACE_MS);
+    let is_gone =
+        || node.leadership().borrow().term != leadership.term || node.quorum() != Quorum::Held;
+    let mut gone_for = Duration::ZERO;
+    while gone_for < grace {
+        tokio::time::sleep(grace / 4).await;
+        gone_for = if is_gone() {
+            gone_for + grace / 4
+        } else {
+            Duration::ZERO
+        };
     }
 }
 

@@ -1,6 +1,8 @@
 //! For what goes on after its call was served: is the caller still known, may it still? These plan nothing
 //! that is committed, write nothing and cost no use.
 
+use std::time::Duration;
+
 use http::{Extensions, HeaderMap};
 use tenure_backends::question::Answers;
 use tenure_core::{
@@ -16,27 +18,49 @@ use tonic::{Request, metadata::MetadataMap};
 use super::{AnyCall, CallOptions, CallParameters, Context, Pipeline, Scope};
 use crate::{
     error::Error,
+    limits::STREAM_LEADERLESS_MS_MAX,
     state::{Pinned, StateView},
 };
 
 impl Pipeline {
-    /// Looks at a state in the name of a caller, who pays nothing: for a stream, which was opened with what
-    /// is `sent`. With `confirm` the state shows every write acknowledged before; without, it is this node's
-    /// own.
+    /// Runs `check` for the caller of a stream that was opened with `sent`, on a state that has every
+    /// acknowledged write. It costs the token no use.
     ///
     /// # Errors
-    /// The node is sealed, the caller's token isn't valid (any more), or what `look` says.
+    /// The node is sealed, the token is invalid, or `check` fails.
     pub async fn recheck<T>(
         &self,
-        confirm: bool,
         context: &Context,
-        deadline: Instant,
         sent: &dyn RequestParameters,
-        look: impl FnOnce(&Scope<'_>) -> Result<T, Error>,
+        check: impl FnOnce(&Scope<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         self.state.check_unsealed()?;
-        let pinned = self.state.pin(confirm, deadline).await?;
-        self.with_scope(&pinned, context, sent, |scope, _| look(scope))
+        let pinned = self.state.pin(true, context.deadline).await?;
+        self.with_scope(&pinned, context, sent, |scope, _| check(scope))
+    }
+
+    /// Like [`Self::recheck`], but on this node's own state. That state may be stale, so a failure
+    /// is not final: `check` then runs again on a confirmed state. Its second argument tells which.
+    ///
+    /// # Errors
+    /// As [`Self::recheck`]; UNAVAILABLE if a failure cannot be confirmed.
+    pub async fn recheck_locally<T>(
+        &self,
+        context: &Context,
+        sent: &dyn RequestParameters,
+        mut check: impl FnMut(&Scope<'_>, bool) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.state.check_unsealed()?;
+        let deadline = Instant::now() + Duration::from_millis(STREAM_LEADERLESS_MS_MAX);
+        if let Ok(local) = self.state.pin(false, deadline).await
+            && let Ok(value) =
+                self.with_scope(&local, context, sent, |scope, _| check(scope, false))
+        {
+            return Ok(value);
+        }
+        let pinned = self.state.pin(true, deadline).await;
+        let pinned = pinned.map_err(|_| Error::no_active_node())?;
+        self.with_scope(&pinned, context, sent, |scope, _| check(scope, true))
     }
 
     /// Whether the caller may still make this call, and what that rests on.

@@ -138,26 +138,31 @@ impl State {
     /// There is no leader, the state is being replaced, or the deadline has passed.
     pub async fn pin(&self, confirm: bool, deadline: Instant) -> Result<Pinned, Error> {
         let mut active_node = self.active_node_wait(deadline, 0);
-        loop {
-            // The set of revocations must belong to the state: it did not change while the
-            // state was pinned.
-            let before = self.revoked.now();
-            let (view, now_ms) = if confirm {
+        let mut confirmed_ms = 0;
+        if confirm {
+            confirmed_ms = loop {
                 match self.node.read(Consistency::Lease, deadline).await {
-                    Ok(read) => read,
+                    Ok((_, now_ms)) => break now_ms,
                     Err(ReadError::NoLeader | ReadError::Replacing) if active_node.wait().await => {
-                        continue;
                     }
                     Err(error) => return Err(error.into()),
                 }
-            } else {
-                (self.node.view()?, self.node.cluster_time_ms())
             };
-            let revocations = self.revoked.now();
+        }
+        // Every later state is current too, so a retry needs no second confirmation.
+        loop {
             if Instant::now() >= deadline {
                 return Err(Error::deadline(Applied::No));
             }
+            // The revocations must belong to the state: they must not change while it is pinned.
+            let before = self.revoked.now();
+            let view = match self.node.view() {
+                Err(ReadError::Replacing) if confirm && active_node.wait().await => continue,
+                view => view?,
+            };
+            let revocations = self.revoked.now();
             if Arc::ptr_eq(&before, &revocations) {
+                let now_ms = confirmed_ms.max(self.node.cluster_time_ms());
                 return Ok(Pinned {
                     now: UnixMillis::new(now_ms.max(view.time_ms())),
                     state: StateView(view),

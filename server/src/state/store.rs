@@ -21,6 +21,10 @@ impl Store for StateView {
         Ok(self.0.get(key).map_err(failed)?.map(stored))
     }
 
+    fn mod_revision(&self, key: &[u8]) -> Result<Option<u64>, StoreError> {
+        self.0.mod_revision(key).map_err(failed)
+    }
+
     fn scan(
         &self,
         start: &[u8],

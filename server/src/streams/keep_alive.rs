@@ -41,7 +41,7 @@ impl Streams {
         // Opening is a request, too: who guesses tokens by it is limited as by any other call.
         pipeline.admit(&request, &v1::KeepAliveRequest::default())?;
         let context = Context::of(&request, CallOptions::default())?;
-        let owner = pipeline.recheck(true, &context, context.deadline, &(), Owner::new);
+        let owner = pipeline.recheck(&context, &(), Owner::new);
         let owner = owner.await?;
         let metrics = Arc::clone(&pipeline.instance.metrics.edge);
         let slot = self.slots.keep_alive(&owner);
@@ -84,8 +84,7 @@ async fn run(
             () = outlet.messages.closed() => return Ok(()),
             message = inbound.message() => message,
             () = sleep(check) => {
-                let by = Instant::now() + check;
-                pipeline.recheck(false, &context, by, &(), |_| Ok(())).await?;
+                pipeline.recheck_locally(&context, &(), |_, _| Ok(())).await?;
                 leaderless.check(&pipeline.state)?;
                 continue;
             }
@@ -107,7 +106,7 @@ async fn run(
         } else {
             // It may hold no call by the stream's token, and leave no pause to look at that.
             pipeline
-                .recheck(false, &context, by, &(), |_| Ok(()))
+                .recheck_locally(&context, &(), |_, _| Ok(()))
                 .await?;
             leaderless.check(&pipeline.state)?;
             let caller = (&metadata, &extensions);

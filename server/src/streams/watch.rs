@@ -12,7 +12,7 @@ use tenure_core::{
     token::{Action, authorize},
     types::TokenId,
 };
-use tenure_edge::{limits::REQUEST_DURATION_MAX_MS, telemetry::Shed};
+use tenure_edge::telemetry::Shed;
 use tenure_proto::v1;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -100,7 +100,7 @@ impl Streams {
             };
             Ok((Watched::open(&permit)?, named, slot))
         };
-        let opened = pipeline.recheck(false, &context, context.deadline, &sent, open);
+        let opened = pipeline.recheck(&context, &sent, open);
         // One that ended meanwhile found the place taken.
         let (watched, named, slot) = opened.await.inspect_err(|_| self.ended())?;
         let (outlet, stream) = Outlet::new()?;
@@ -220,11 +220,10 @@ impl Task<'_> {
 
     /// Whether the caller may still see it all.
     async fn check(&self) -> Result<(), Error> {
-        let deadline = Instant::now() + Duration::from_millis(REQUEST_DURATION_MAX_MS);
         let sent = CallParameters::new(&self.request, None);
-        let allow = |scope: &Scope<'_>| self.allow(scope);
+        let allow = |scope: &Scope<'_>, _| self.allow(scope);
         let pipeline = self.pipeline;
-        let checked = pipeline.recheck(false, &self.context, deadline, &sent, allow);
+        let checked = pipeline.recheck_locally(&self.context, &sent, allow);
         checked.await
     }
 
@@ -280,14 +279,14 @@ impl Task<'_> {
 
     /// What is to be shown next, of one state that also says that it may be.
     async fn look(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
-        let deadline = Instant::now() + Duration::from_millis(REQUEST_DURATION_MAX_MS);
         let (after, shared) = (self.shown_to, &self.streams.shared);
         let sent = CallParameters::new(&self.request, None);
         let pipeline = self.pipeline;
         let mut named = self.named.take();
-        let look = pipeline.recheck(false, &self.context, deadline, &sent, |scope| {
+        let look = pipeline.recheck_locally(&self.context, &sent, |scope, is_confirmed| {
             self.allow(scope)?;
             if let Some(named) = &mut named {
+                named.begin(is_confirmed);
                 // Four times a second: each in its turn within the round.
                 let turns = WATCH_TOKENS_ROUND_MS / STREAM_CHECK_MS;
                 let count = named.len().div_ceil(turns as usize);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Args;
-use tenure_server::recover::Survivor;
+use tenure_server::recover::{Survivor, recover};
 
 use super::super::Context;
 use crate::{
@@ -34,7 +34,7 @@ pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<
         return Err(Failure::local("Nothing was changed."));
     }
     let name = survivor.name().to_owned();
-    survivor.make_alone().await.map_err(|e| failed(&e))?;
+    recover(survivor).await.map_err(|e| failed(&e))?;
     context.console.line(&format!(
         "Success! {name} is the only member of its cluster now. Start it and unseal it; then bring the \
          others back, each with an empty data folder."

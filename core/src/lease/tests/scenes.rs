@@ -368,3 +368,32 @@ fn what_is_on_a_lease_reaches_who_may_read_it() {
     assert_eq!(told(&world, &good), (true, false));
     assert_eq!(reason(read(&world, &bob, &good)), "LEASE_NOT_FOUND");
 }
+
+#[test]
+fn listing_one_level_skips_the_rest_of_each_child() {
+    let (mut world, root, ann, _) = three();
+    for _ in 0..40 {
+        for path in ["db/a", "db/b/deep"] {
+            world.granted(&ann, path);
+        }
+    }
+    let leaves: Vec<_> = (0..20).map(|_| world.granted(&ann, "db").text()).collect();
+    for (caller, limit) in [(&root, 1_000), (&ann, 1_000), (&root, 3)] {
+        let (mut ids, mut after) = (Vec::new(), None);
+        loop {
+            let page = world.permitted(caller, &Some(path("db")), |permit| {
+                list_children(permit, Whose::Handled, after.as_ref(), limit)
+            });
+            ids.extend(page.leases.iter().map(|lease| lease.id.text()));
+            after = page.next;
+            if after.is_none() {
+                break;
+            }
+        }
+        assert!(leaves.iter().all(|leaf| ids.contains(leaf)), "{ids:?}");
+        for child in ["db/a/", "db/b/"] {
+            let read = ids.iter().filter(|id| id.starts_with(child)).count();
+            assert!((1..=leaves.len() + 1).contains(&read), "{read} in {child}");
+        }
+    }
+}

@@ -92,6 +92,15 @@ fn a_watch_of_named_tokens_shows_each_its_own_until_it_ends() {
         }
         notices
     };
+    // A state that may be stale yields no notice.
+    named.begin(false);
+    assert!(
+        world
+            .read(|context| named.look_at_next(context, 6))
+            .is_err()
+    );
+    assert_eq!(named.notices(), []);
+    named.begin(true);
     assert_eq!(in_turn(&mut named, &world), [(1, Denied)]);
     world.write_policy("watcher", watcher);
     assert_eq!(in_turn(&mut named, &world), []);

@@ -65,7 +65,7 @@ pub const RAFT: Table = Table {
                 *defaults::TRAILING_LOGS_RANGE.end(),
             ),
             || ENTRIES_KEPT.to_string(),
-            "Log entries that are kept behind a snapshot.",
+            "Log entries to keep behind a snapshot. Fewer are kept once the log exceeds 128 MiB.",
         ),
     ],
     foreign: STORAGE_OF_OTHERS,
@@ -74,25 +74,25 @@ pub const RAFT: Table = Table {
 /// `performance`.
 pub const PERFORMANCE: Table = Table {
     stanza: "performance",
-    about: "In `storage \"raft\"`: the clockwork of elections. All nodes of a cluster must have the same.",
+    about: "In `storage \"raft\"`: Raft's timing. Use the same values on all nodes.",
     keys: &[
         key(
             "heartbeat_ms",
             TIMING,
             || defaults::HEARTBEAT_MS.to_string(),
-            "From the leader to its followers, every so often.",
+            "Interval between the leader's heartbeats.",
         ),
         key(
             "election_min_ms",
             TIMING,
             || defaults::ELECTION_MIN_MS.to_string(),
-            "Shortest silence before a follower stands for election: three heartbeats at least.",
+            "Shortest election timeout: at least three heartbeats. Defaults to 3/4 of `election_max_ms`.",
         ),
         key(
             "election_max_ms",
             TIMING,
             || defaults::ELECTION_MAX_MS.to_string(),
-            "Longest silence, and the leader's lease.",
+            "Longest election timeout, and the leader's lease. Raise it for slower disks or links; failover takes about this long.",
         ),
     ],
     foreign: &[],

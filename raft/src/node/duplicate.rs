@@ -1,0 +1,97 @@
+//! Detects two processes that run from copies of one data directory. They share an identity, so
+//! together they could vote twice and would take turns at the member's address.
+//!
+//! A process that learns of another address for its own key asks for the status there. If another
+//! process responds, one of the two stops: the one whose name differs from the member's name, or
+//! else the one that started later. A node that was only moved or renamed finds no other process.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use futures_util::future::join_all;
+use tenure_proto::internal::{
+    PeerStatusRequest, PeerStatusResponse, raft_service_client::RaftServiceClient,
+};
+use tokio::time::{sleep, timeout};
+
+use super::Node;
+use crate::{
+    limits::PEER_CONNECT_TIMEOUT_MS,
+    peers::{JoinPin, is_word},
+};
+
+/// Interval between two checks while other members know this node under another address.
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// Returns the wall clock time in nanoseconds since the epoch.
+pub(super) fn now_ns() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    u64::try_from(now.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
+}
+
+impl Node {
+    /// Stops this node once another process has a better claim to its identity.
+    pub(super) async fn watch_for_duplicate(self) {
+        loop {
+            sleep(CHECK_EVERY).await;
+            let hints: Vec<String> = {
+                let samples = self.shared.samples();
+                samples
+                    .values()
+                    .flat_map(|peer| peer.own_addresses.clone())
+                    .collect()
+            };
+            if let Some(problem) = self.find_original(&hints).await {
+                tracing::error!("stopping: {problem}");
+                self.shared.stop.cancel();
+                return;
+            }
+        }
+    }
+
+    /// Returns the addresses at which a peer has found this node's key.
+    pub(super) fn own_addresses_in(&self, peer: &PeerStatusResponse) -> Vec<String> {
+        let key = self.public_key();
+        let own = peer.found.iter().filter(|found| found.public_key == key);
+        own.map(|found| found.address.clone()).collect()
+    }
+
+    /// Looks for a process with a better claim to this identity, at the member's listed address and
+    /// at `hints`. Returns the error to report if there is one.
+    pub(super) async fn find_original(&self, hints: &[String]) -> Option<String> {
+        let (config, own_start) = (&self.shared.config, self.shared.started_ns);
+        let member = self.shared.peers.member(self.id()?)?;
+        let addresses: BTreeSet<&String> = (hints.iter().chain([&member.peer_address]))
+            .filter(|address| **address != config.peer_address && is_word(address))
+            .collect();
+        let own_rank = (config.name != member.name, own_start);
+        let probes = addresses.into_iter().map(async |address| {
+            let wait = Duration::from_millis(PEER_CONNECT_TIMEOUT_MS);
+            let other = timeout(wait, self.status_of_twin(address)).await.ok()??;
+            // Earlier releases report neither name nor start time, and rank first.
+            let is_renamed = !other.name.is_empty() && other.name != member.name;
+            ((is_renamed, other.started_ns) < own_rank).then_some(address)
+        });
+        let original = join_all(probes).await.into_iter().flatten().next()?;
+        Some(format!(
+            "member {} is already running at {original}, and this data directory is a copy of its \
+             own. To add a node, start it with an empty data directory",
+            member.name
+        ))
+    }
+
+    /// Returns the status of the process at `address` if it holds this node's key. That can be this
+    /// process itself, under another address.
+    async fn status_of_twin(&self, address: &str) -> Option<PeerStatusResponse> {
+        let connection = self.shared.peers.join_channel(address, JoinPin::Unpinned);
+        let (channel, key) = connection.await.ok()?;
+        if key != self.public_key() {
+            return None;
+        }
+        let mut client = RaftServiceClient::new(channel);
+        let response = client.status(PeerStatusRequest::default()).await;
+        Some(response.ok()?.into_inner())
+    }
+}

@@ -1,0 +1,178 @@
+//! Membership changes on the leader: promoting learners and removing members.
+
+use std::collections::BTreeSet;
+
+use openraft::{ChangeMembers, async_runtime::watch::WatchReceiver};
+use tenure_proto::internal as wire;
+
+use super::{Core, Node};
+use crate::{
+    codec,
+    types::{Membership, NodeId},
+};
+
+/// A learner this close to the leader's log becomes a voter.
+const CAUGHT_UP_ENTRIES: u64 = 64;
+
+impl Node {
+    /// Finishes a change of membership that a lost leader left half done, and makes learners
+    /// that have caught up voters. A learner that came back under the name of an older
+    /// member replaces it in the same change.
+    pub(super) async fn settle_membership(&self, core: &Core) {
+        let Ok(_alone) = self.shared.membership.try_lock() else {
+            return;
+        };
+        let metrics = core.raft.metrics();
+        let (stored, replication, last) = {
+            let now = metrics.borrow_watched();
+            (
+                now.membership_config.clone(),
+                now.replication.clone().unwrap_or_default(),
+                now.last_log_index.unwrap_or(0),
+            )
+        };
+        let membership = stored.membership();
+        if let [_, target] = membership.get_joint_config().as_slice() {
+            let target = target.clone();
+            if let Err(error) = core.raft.change_membership(target, false).await {
+                tracing::warn!(%error, "a half done change of membership could not be finished");
+            }
+            return;
+        }
+        if self.list_moved(core, membership).await {
+            return;
+        }
+        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        let ready = membership.nodes().find(|(id, member)| {
+            let matched = replication.get(*id).cloned().flatten();
+            !voters.contains(*id)
+                && matched.is_some_and(|at| at.index() + CAUGHT_UP_ENTRIES >= last)
+                && !self.is_kept_from_voting(core, membership, **id, member)
+        });
+        let Some((id, member)) = ready else { return };
+        let replaced: BTreeSet<NodeId> = membership
+            .nodes()
+            .filter(|(other, known)| *other < id && known.name == member.name)
+            .map(|(other, _)| *other)
+            .collect();
+        let mut target: BTreeSet<NodeId> = voters.difference(&replaced).copied().collect();
+        target.insert(*id);
+        tracing::info!(
+            node = id,
+            name = member.name,
+            ?replaced,
+            "a learner becomes a voter"
+        );
+        let changed = core.raft.change_membership(target, false).await;
+        if let Err(error) = changed {
+            tracing::warn!(%error, node = id, "the learner could not be made a voter");
+            return;
+        }
+        // Learners of the same name that never became voters.
+        let stale: BTreeSet<NodeId> = replaced.difference(&voters).copied().collect();
+        if !stale.is_empty() {
+            let change = ChangeMembers::RemoveNodes(stale);
+            let _ = core.raft.change_membership(change, false).await;
+        }
+    }
+
+    /// Takes a member out of the cluster. The leader must hand over before it is removed.
+    ///
+    /// # Errors
+    /// Not the leader, no such member, the last voter, or no quorum.
+    pub async fn remove(&self, id: NodeId) -> Result<(), RemoveError> {
+        let core = self.core().ok_or(RemoveError::NotLeader)?;
+        core.leadership().ok_or(RemoveError::NotLeader)?;
+        if id == core.identity.node_id {
+            return Err(RemoveError::Leader);
+        }
+        let _alone = self.shared.membership.lock().await;
+        let stored = core
+            .raft
+            .server_metrics()
+            .borrow_watched()
+            .membership_config
+            .clone();
+        let membership = stored.membership();
+        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        if !membership.nodes().any(|(known, _)| *known == id) {
+            return Err(RemoveError::Unknown);
+        }
+        if voters.contains(&id) {
+            self.check_quorum_without(core, membership, id).await?;
+        }
+        let failed = |error: String| RemoveError::Failed(error);
+        // Its join token must not let it in again.
+        let forgotten = self.forget_join_tokens(id).await;
+        forgotten.map_err(|error| failed(error.to_string()))?;
+        if voters.contains(&id) {
+            let rest: BTreeSet<NodeId> = voters.into_iter().filter(|voter| *voter != id).collect();
+            let change = core.raft.change_membership(rest, false);
+            change.await.map_err(|error| failed(error.to_string()))?;
+        } else {
+            let change = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
+            let change = core.raft.change_membership(change, false);
+            change.await.map_err(|error| failed(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Fails unless a majority of the remaining voters responds now. A change that they cannot
+    /// commit would stop the cluster and could not be undone.
+    async fn check_quorum_without(
+        &self,
+        core: &Core,
+        membership: &Membership,
+        removed: NodeId,
+    ) -> Result<(), RemoveError> {
+        let asked = core.clock.boottime();
+        self.ask_peers(core).await;
+        let is_healthy = |id: &NodeId| {
+            let sample = self.recent_sample(core, *id);
+            *id == core.identity.node_id
+                || sample.is_some_and(|peer| peer.at >= asked && !peer.disk_stalled)
+        };
+        let remaining = membership.voter_ids().filter(|id| *id != removed);
+        let (healthy, down): (Vec<_>, Vec<_>) = remaining.partition(is_healthy);
+        if healthy.len() > down.len() {
+            return Ok(());
+        }
+        let members = down.iter().filter_map(|id| membership.get_node(id));
+        let names: Vec<_> = members.map(|member| member.name.as_str()).collect();
+        Err(RemoveError::LosesQuorum(names.join(", ")))
+    }
+
+    /// The membership as it is on the wire, for the layer above.
+    pub fn membership(&self) -> Option<wire::Membership> {
+        let core = self.core()?;
+        let stored = core
+            .raft
+            .server_metrics()
+            .borrow_watched()
+            .membership_config
+            .clone();
+        Some(codec::membership_to_proto(stored.membership()))
+    }
+}
+
+/// Why a member was not removed.
+#[derive(Debug, thiserror::Error)]
+pub enum RemoveError {
+    /// Only the leader changes membership.
+    #[error("this node is not the leader")]
+    NotLeader,
+    /// The leader itself: hand over first.
+    #[error("the leader can't be removed: step it down first")]
+    Leader,
+    /// No such member.
+    #[error("no member has this id")]
+    Unknown,
+    /// Too many of the remaining voters, named here, are down. Nothing was changed.
+    #[error(
+        "removing this member would leave the cluster without a quorum, because these voters are unavailable: {0}. Remove or restart them first"
+    )]
+    LosesQuorum(String),
+    /// Raft refused.
+    #[error("{0}")]
+    Failed(String),
+}

@@ -1,0 +1,142 @@
+//! Detects a node that is alive but cannot do its job, and ends its leadership so that a healthy
+//! majority can serve. Raft itself only replaces a leader that stops sending heartbeats.
+
+use std::{
+    sync::{PoisonError, atomic::Ordering},
+    time::Duration,
+};
+
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::{Instant, sleep};
+
+use super::{Core, Node, duties::TICK};
+use crate::types::LeaderId;
+
+/// A follower counts as receiving for this long after it has reported new bytes.
+const PROGRESS_AGE_MAX: Duration = Duration::from_millis(500);
+
+/// Measures how long a value has been stuck. It counts ticks instead of elapsed time, so that a
+/// paused process does not blame the pause on its peers.
+struct Stall<T> {
+    value: Option<T>,
+    duration: Duration,
+}
+
+impl<T: PartialEq> Stall<T> {
+    fn new() -> Self {
+        Self {
+            value: None,
+            duration: Duration::ZERO,
+        }
+    }
+
+    /// Takes this tick's value, or `None` if nothing is pending. Returns how long it has been stuck.
+    fn tick(&mut self, value: Option<T>) -> Duration {
+        self.duration = match value.is_some() && value == self.value {
+            true => self.duration + TICK,
+            false => Duration::ZERO,
+        };
+        self.value = value;
+        self.duration
+    }
+}
+
+impl Node {
+    /// Returns whether an fsync of the log has been running for too long.
+    pub fn is_disk_stalled(&self) -> bool {
+        let limit = self.shared.config.timing.stall_limit();
+        self.core()
+            .is_some_and(|core| core.log.sync_pending_for() > limit)
+    }
+
+    /// Returns whether this follower is so far behind its leader that reads here time out.
+    pub fn is_lagging(&self) -> bool {
+        self.shared.lagging.load(Ordering::Relaxed)
+    }
+
+    /// Returns the names of the members that lost entries which they had acknowledged to this node.
+    pub fn reverted_members(&self) -> Vec<String> {
+        let peers = &self.shared.peers;
+        let reverted = peers.progress().reverted().into_iter();
+        let members = reverted.filter_map(|id| peers.member(id));
+        members.map(|member| member.name).collect()
+    }
+
+    pub(super) async fn watchdog(self) {
+        let Some(core) = self.core() else { return };
+        let limit = self.shared.config.timing.stall_limit();
+        let (mut quorum, mut commit) = (Stall::new(), Stall::new());
+        let (mut lag, mut lag_target) = (Stall::new(), 0);
+        loop {
+            sleep(TICK).await;
+            self.stand_if_allowed().await;
+
+            // Reach the leader's applied index, then aim for its next one.
+            let applied = core.state.applied().index;
+            lag_target = match self.leader_applied_index(core) {
+                Some(index) if applied >= lag_target => index,
+                Some(_) => lag_target,
+                None => 0,
+            };
+            let behind = lag.tick((applied < lag_target).then_some(lag_target));
+            self.shared
+                .lagging
+                .store(behind > limit * 2, Ordering::Relaxed);
+
+            let leadership = core.leadership().filter(|_| !core.is_single_voter());
+            let metrics = core.raft.data_metrics().borrow_watched().clone();
+            let acked = metrics.last_quorum_acked.map(|at| *at);
+            let unheard = quorum.tick(leadership.map(|leadership| (leadership, acked)));
+            let pending = metrics.cluster_committed.map_or(0, |id| id.index()) + 1;
+            let is_blocked = leadership.is_some() && self.is_replication_blocked(core, pending);
+            let blocked = commit.tick(is_blocked.then_some(pending));
+            let Some(leadership) = leadership else {
+                continue;
+            };
+            if self.is_disk_stalled() {
+                // Without a successor, an election would need this very disk.
+                if !self.candidates(core, None).is_empty() {
+                    tracing::warn!("transferring leadership: an fsync of the log is overdue");
+                    let _ = self.hand_over(None).await;
+                }
+            } else if unheard >= limit {
+                self.resign(core, leadership, "no quorum responds").await;
+            } else if blocked >= limit - PROGRESS_AGE_MAX {
+                self.resign(core, leadership, "no log data reaches a quorum")
+                    .await;
+            }
+        }
+    }
+
+    fn leader_applied_index(&self, core: &Core) -> Option<u64> {
+        let leader = core.raft.server_metrics().borrow_watched().current_leader?;
+        Some(self.recent_sample(core, leader)?.applied_index)
+    }
+
+    /// Returns whether the entry at `index` exists and is not on its way to a quorum, although the
+    /// other voters could form one.
+    fn is_replication_blocked(&self, core: &Core, index: u64) -> bool {
+        let (voters, progress) = (core.voters(), self.shared.peers.progress());
+        let responding = voters
+            .iter()
+            .filter(|id| self.recent_sample(core, **id).is_some());
+        let receiving = responding.clone().filter(|id| {
+            !progress.lacks(**id, index) || progress.received_within(**id, PROGRESS_AGE_MAX)
+        });
+        let quorum = voters.len() / 2 + 1;
+        index <= core.log.last_index()
+            && responding.count() >= quorum
+            && receiving.count() + 1 < quorum
+    }
+
+    /// Steps down, and lets the other voters stand for election first.
+    async fn resign(&self, core: &Core, leadership: LeaderId, reason: &str) {
+        tracing::warn!(term = leadership.term, "stepping down: {reason}");
+        if !self.candidates(core, None).is_empty() {
+            let until = Instant::now() + self.shared.config.timing.stall_limit();
+            let stand_after = self.shared.stand_after.lock();
+            *stand_after.unwrap_or_else(PoisonError::into_inner) = Some(until);
+        }
+        self.step_down(core, leadership).await;
+    }
+}

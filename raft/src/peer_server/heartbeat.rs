@@ -1,0 +1,53 @@
+//! Acknowledges heartbeats without waiting for the disk.
+//!
+//! openraft responds to a heartbeat only after all earlier appends are durable, so on a slow disk
+//! a busy leader would lose its lease. A heartbeat's response only promises the lease, which lives
+//! in memory: a restarted node waits one lease before it votes.
+
+use std::{pin::pin, sync::Arc};
+
+use openraft::{
+    errors::RaftError,
+    raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult},
+    type_config::TypeConfigExt,
+};
+
+use super::{PeerHandler, RaftHandle};
+use crate::types::TypeConfig;
+
+/// Marks an append stream as one of heartbeats. Their responses are no proof of durability, and
+/// their `prev_log_id` is the last entry that the follower acknowledged.
+pub(crate) const HEARTBEAT_HEADER: &str = "x-tenure-heartbeat";
+
+/// Passes a heartbeat to openraft, and returns once the leader's lease is renewed or rejected.
+pub(super) async fn handle(
+    raft: RaftHandle,
+    handler: Arc<dyn PeerHandler>,
+    request: AppendEntriesRequest<TypeConfig>,
+) -> Result<StreamAppendResult<TypeConfig>, RaftError<TypeConfig>> {
+    let (vote, previous, received) = (request.vote, request.prev_log_id, TypeConfig::now());
+    let request = AppendEntriesRequest {
+        entries: Vec::new(),
+        ..request
+    };
+    let mut response = pin!(raft.append_entries(request));
+    let renewed = raft.with_raft_state(move |state| {
+        *state.vote_ref() == vote
+            && state.vote_last_modified() >= Some(received)
+            && state.log_ids.last().copied() >= previous
+    });
+    // Polled in this order, so that openraft handles the heartbeat before the query.
+    let response = tokio::select! {
+        biased;
+        response = &mut response => response?,
+        Ok(true) = renewed => return Ok(Ok(previous)),
+    };
+    Ok(match (response, previous) {
+        (AppendEntriesResponse::HigherVote(vote), _) => Err(StreamAppendError::HigherVote(vote)),
+        (AppendEntriesResponse::Conflict, Some(acknowledged)) => {
+            handler.log_reverted(acknowledged);
+            Err(StreamAppendError::Conflict(acknowledged))
+        }
+        _ => Ok(previous),
+    })
+}

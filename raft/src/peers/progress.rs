@@ -1,0 +1,164 @@
+//! Replication progress that openraft does not track: the lease that each follower promises, bytes
+//! received before a message is complete, and entries that a follower acknowledged and then lost.
+//!
+//! The transport records every append response here before openraft sees it.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use tenure_proto::internal::FollowerState;
+
+use super::lock;
+use crate::types::{LogId, NodeId, Vote};
+
+/// What this node knows about its followers, and the bytes that it has received as a follower.
+#[derive(Default)]
+pub(crate) struct Progress {
+    followers: Mutex<BTreeMap<NodeId, Follower>>,
+    received: AtomicU64,
+    overdue_purge: AtomicU64,
+}
+
+#[derive(Default)]
+struct Follower {
+    /// Its last report; `None` before the first one, or if it runs an earlier release.
+    state: Option<FollowerState>,
+    /// When its count of received bytes last changed.
+    received_at: Option<Instant>,
+    /// The highest index that it acknowledged, and under which leadership.
+    acknowledged: Option<(Vote, u64)>,
+    /// Whether it has lost that entry since.
+    reverted: bool,
+}
+
+impl Progress {
+    /// Counts log or snapshot bytes that arrived at this node.
+    pub fn add_received(&self, bytes: usize) {
+        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the log and snapshot bytes that have arrived at this node.
+    pub fn received(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
+    }
+
+    /// Forgets nodes that left the cluster.
+    pub fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
+        lock(&self.followers).retain(|id, _| is_member(*id));
+    }
+
+    /// Records the state that came with a response.
+    pub fn report(&self, id: NodeId, state: Option<FollowerState>) {
+        let mut followers = lock(&self.followers);
+        let follower = followers.entry(id).or_default();
+        let received = |state: Option<FollowerState>| state.map(|state| state.received_bytes);
+        if received(state) != received(follower.state) {
+            follower.received_at = Some(Instant::now());
+        }
+        follower.state = state;
+    }
+
+    /// Records that a follower has stored the log up to `matched` for the leadership `vote`.
+    pub fn acknowledge(&self, id: NodeId, vote: Vote, matched: Option<LogId>) {
+        let Some(index) = matched.map(|matched| matched.index()) else {
+            return;
+        };
+        let mut followers = lock(&self.followers);
+        let follower = followers.entry(id).or_default();
+        if !matches!(follower.acknowledged, Some((known, at)) if known == vote && at >= index) {
+            follower.acknowledged = Some((vote, index));
+            follower.reverted = false;
+        }
+    }
+
+    /// Returns whether a conflict at `index` means that the follower lost an acknowledged entry.
+    pub fn detect_reversion(&self, id: NodeId, vote: Vote, index: u64) -> bool {
+        let mut followers = lock(&self.followers);
+        let follower = followers.entry(id).or_default();
+        let lost =
+            matches!(follower.acknowledged, Some((known, at)) if known == vote && at >= index);
+        follower.reverted |= lost;
+        lost
+    }
+
+    /// Returns the followers that have lost acknowledged entries.
+    pub fn reverted(&self) -> Vec<NodeId> {
+        let followers = lock(&self.followers);
+        let reverted = followers.iter().filter(|(_, follower)| follower.reverted);
+        reverted.map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the shortest lease that these voters promise; `None` if one has reported none.
+    pub fn shortest_promise(&self, mut voters: impl Iterator<Item = NodeId>) -> Option<Duration> {
+        let followers = lock(&self.followers);
+        voters.try_fold(Duration::MAX, |shortest, id| {
+            let promise = followers.get(&id)?.state?.lease_ms;
+            Some(shortest.min(Duration::from_millis(promise)))
+        })
+    }
+
+    /// Returns whether a follower has reported new bytes within `age`.
+    pub fn received_within(&self, id: NodeId, age: Duration) -> bool {
+        let followers = lock(&self.followers);
+        let received_at = followers.get(&id).and_then(|follower| follower.received_at);
+        received_at.is_some_and(|at| at.elapsed() <= age)
+    }
+
+    /// Returns whether a follower reports that it has not received the entry at `index`.
+    pub fn lacks(&self, id: NodeId, index: u64) -> bool {
+        let followers = lock(&self.followers);
+        let state = followers.get(&id).and_then(|follower| follower.state);
+        state.is_some_and(|state| state.last_log_index < index)
+    }
+
+    /// Sets the index up to which the log must be purged even if a follower still reads it.
+    pub fn set_overdue_purge(&self, index: u64) {
+        self.overdue_purge.store(index, Ordering::Relaxed);
+    }
+
+    /// Returns whether a follower that has the log up to `matched` holds back an overdue purge.
+    pub fn blocks_purge(&self, matched: u64) -> bool {
+        matched < self.overdue_purge.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_without_a_promise_disables_the_lease() {
+        let progress = Progress::default();
+        let promise = |lease_ms| FollowerState {
+            lease_ms,
+            ..FollowerState::default()
+        };
+        let shortest = || progress.shortest_promise([2, 3].into_iter());
+        progress.report(2, Some(promise(1_000)));
+        assert_eq!(shortest(), None);
+        progress.report(3, Some(promise(200)));
+        assert_eq!(shortest(), Some(Duration::from_millis(200)));
+        // The voter was rolled back to an earlier release.
+        progress.report(3, None);
+        assert_eq!(shortest(), None);
+    }
+
+    #[test]
+    fn only_a_conflict_at_an_acknowledged_entry_is_a_reversion() {
+        let progress = Progress::default();
+        let (vote, later) = (Vote::new_committed(1, 1), Vote::new_committed(3, 1));
+        progress.acknowledge(2, vote, Some(LogId::new(1.into(), 10)));
+        assert!(!progress.detect_reversion(2, vote, 11));
+        // Another leader may have truncated the follower's log in between.
+        assert!(!progress.detect_reversion(2, later, 10));
+        assert!(progress.reverted().is_empty());
+        assert!(progress.detect_reversion(2, vote, 10));
+        assert_eq!(progress.reverted(), [2]);
+    }
+}
