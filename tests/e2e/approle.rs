@@ -14,7 +14,7 @@ const USES: usize = 60;
 #[test]
 fn the_recipe_for_approle_works() {
     run("approle::the_recipe_for_approle_works", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = crate::one(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;
         let host = known.get("host").map(String::as_str);
         ensure(host == Some("shop-7"), || format!("{host:?}"))

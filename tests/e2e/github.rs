@@ -279,7 +279,7 @@ const RECIPE: &str = include_str!("../../docs/github.md");
 #[test]
 fn the_recipe_for_github_works() {
     run("github::the_recipe_for_github_works", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = crate::one(scenario).await?;
         let github = GitHub::start(&cluster, scenario, &["ann"]).await?;
         // It names no server: that of the test is an Enterprise Server.
         let (at, ca) = (json!(github.url()), json!(cluster.authority.pem()));

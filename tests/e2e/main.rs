@@ -1,5 +1,5 @@
 //! Clusters of the real program, end to end: processes, TLS, disks, signals, and the public
-//! API. Each test brings up a cluster of its own, one test at a time.
+//! API. Each test starts its own cluster.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::print_stdout, clippy::print_stderr, clippy::indexing_slicing)]
 
@@ -35,11 +35,13 @@ mod input;
 mod keys;
 mod kubernetes;
 mod lease;
+mod liveness;
 mod login_command;
 mod logins;
 mod logs;
 mod main_path;
 mod membership;
+mod operator_errors;
 mod partition;
 mod paths;
 mod payloads;
@@ -62,6 +64,7 @@ mod sealed;
 mod secrecy;
 mod secrets;
 mod snapshot;
+mod stale;
 mod starved;
 mod statements;
 mod strangers;
@@ -116,6 +119,11 @@ fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
 /// A cluster of three, initialised, open and complete.
 async fn three(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, ServerOptions::new(3)?).await
+}
+
+/// A cluster of one node, for tests whose subject is not replication.
+async fn one(scenario: &Scenario) -> Outcome<ServerCluster> {
+    start(scenario, ServerOptions::new(1)?).await
 }
 
 async fn start(scenario: &Scenario, options: ServerOptions) -> Outcome<ServerCluster> {

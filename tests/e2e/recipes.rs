@@ -40,7 +40,7 @@ pub async fn follow_with(
         let (line, headers) = head.trim().split_once('\n').unwrap_or((head.trim(), ""));
         let (verb, target) = line.split_once(' ').ok_or("no request line")?;
         let headers: String = headers.lines().map(|line| format!("{line}\r\n")).collect();
-        let mut http = Http::to(cluster, index % 3, "").await?;
+        let mut http = Http::to(cluster, index % cluster.nodes.len(), "").await?;
         let answer = http.send(verb, target, &headers, body.trim()).await?;
         let mut is_refused = false;
         for note in notes.lines().map(|note| note.trim_start_matches("# ")) {

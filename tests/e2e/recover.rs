@@ -3,8 +3,10 @@
 use std::process::Output;
 
 use tenure_client::Health;
+use tenure_client::proto::WatchRequest;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
 
+use crate::streams::granted;
 use crate::{ensure, make, run, text, three, wish};
 
 /// `tenure operator raft recover` for a node, with nobody to ask.
@@ -39,10 +41,20 @@ fn a_survivor_goes_on_alone() {
             let members = cluster.members().await?.members;
             members.iter().map(|member| member.node_id).collect()
         };
+        // The survivor misses some writes that a watcher has seen.
+        cluster.node_mut(survivor)?.kill();
+        let majority = cluster.client_of(&lost)?;
+        granted(&majority, "lost", 3600).await?;
+        let seen = majority
+            .list_leases("", 0, "")
+            .await
+            .map_err(text)?
+            .revision;
         for index in &lost {
             cluster.node_mut(*index)?.kill();
             std::fs::remove_dir_all(&cluster.node(*index)?.data).map_err(text)?;
         }
+        cluster.restart(survivor).await?;
         refused(&recover(&cluster, survivor, &["-yes"])?, "stop it first")?;
         refused(
             &recover(&cluster, lost[0], &["-yes"])?,
@@ -64,6 +76,15 @@ fn a_survivor_goes_on_alone() {
         node.wait_health("tenure.active", Health::Serving).await?;
         node.accepts(&token).await?;
         let (after, _) = make(&cluster.root_at(survivor)?, wish("after")).await?;
+        let mut resumed = cluster.root_at(survivor)?.watch(WatchRequest {
+            start_revision: Some(seen + 1),
+            ..WatchRequest::default()
+        });
+        let outcome = resumed.next().await;
+        ensure(
+            outcome.as_ref().is_err_and(|error| error.is_compacted()),
+            || format!("the watch skipped the lost writes silently: {outcome:?}"),
+        )?;
         scenario.say("the survivor serves alone");
         for index in &lost {
             cluster.restart(*index).await?;

@@ -222,7 +222,7 @@ fn a_kept_answer_is_judged_by_the_policies_of_now() {
 #[test]
 fn a_repeated_patch_makes_one_version() {
     run("requests::a_repeated_patch", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = crate::one(scenario).await?;
         let root = cluster.client()?;
         let mount = MountRequest {
             path: "kv".to_owned(),

@@ -166,7 +166,7 @@ async fn pages(client: &Client, path: &str, size: u32) -> Outcome<Vec<Vec<String
 #[test]
 fn lists_of_sys_and_auth_have_pages() {
     run("secrets::lists_of_sys_and_auth", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = crate::one(scenario).await?;
         let root = cluster.root_at(0)?;
         // Two names at once, and none but those that may be read.
         let rule = r#"path "sys/policies/acl" {

@@ -10,7 +10,7 @@ const RECIPE: &str = include_str!("../../docs/totp.md");
 #[test]
 fn the_recipe_for_totp_works() {
     run("totp::the_recipe_for_totp_works", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = crate::one(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;
         let account = known.get("account").map(String::as_str);
         ensure(account == Some("ann@example.com"), || {

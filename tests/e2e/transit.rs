@@ -230,7 +230,7 @@ const RECIPE: &str = include_str!("../../docs/transit.md");
 #[test]
 fn the_recipe_for_transit_works() {
     run("transit::the_recipe_for_transit_works", async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = crate::one(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;
         let plaintext = known.get("plaintext").map(String::as_str);
         ensure(plaintext == Some("NDExMSAxMTExIDExMTEgMTExMQ=="), || {

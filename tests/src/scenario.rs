@@ -8,8 +8,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use crate::process::tail;
 use crate::random::Random;
 
-/// Scenarios of one test binary run one at a time: each brings up a cluster of its own, and
-/// timing under the load of three others proves nothing.
+/// Under `cargo test`, the scenarios of one binary run one at a time. nextest gives each its own
+/// process and schedules them by `.config/nextest.toml`.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// `TENURE_FAULT_SCALE`: how many times the rounds of a change's run (default 1).

@@ -256,7 +256,7 @@ fn an_agent_logs_in_by_each_method() {
 fn an_agent_logs_in_by_keys_of_aws() {
     run("agent::auth::aws", async |scenario| {
         let moto = Moto::start(&scenario.logs())?;
-        let cluster = three(scenario).await?;
+        let cluster = crate::one(scenario).await?;
         let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
         let client = json!({
             "access_key": moto.admin.id,

@@ -18,7 +18,7 @@ use super::content_but;
 use crate::http_client::Http;
 use crate::kubernetes::{Api, token_of};
 use crate::partition::say_skipped;
-use crate::{ensure, run, text, three};
+use crate::{ensure, run, text};
 
 /// A pod as an API server shows it.
 const REVIEW: &str = include_str!("../../../agent/src/inject/tests/review.json");
@@ -115,7 +115,7 @@ fn pods_find_their_secrets_as_files() {
         return say_skipped(name, "mounts of a process's own need root");
     }
     run(name, async |scenario| {
-        let cluster = three(scenario).await?;
+        let cluster = crate::one(scenario).await?;
         let api = Api::start(&cluster, scenario).await?;
         let mut admin = Http::to(&cluster, 0, cluster.root().expose()).await?;
         let config = json!({

@@ -7,7 +7,7 @@ use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
 use super::auth::{APPROLE, with_role};
 use super::{Agent, cluster_stanza, content_but};
 use crate::http_client::Http;
-use crate::{ensure, run, text, three};
+use crate::{ensure, run, text};
 
 const POLICY: &str = r#"
 path "kv/*" { capabilities = ["read", "list"] }
@@ -18,7 +18,7 @@ path "sys/leases/revoke" { capabilities = ["update"] }
 
 /// A cluster with a secret, and an agent's role that may read it.
 async fn with_secret(scenario: &Scenario) -> Outcome<(ServerCluster, Http)> {
-    let cluster = three(scenario).await?;
+    let cluster = crate::one(scenario).await?;
     let role = json!({"token_ttl": "1h", "token_policies": "default,templates"});
     let mut http = with_role(&cluster, scenario.dir(), role).await?;
     let policy = json!({ "policy": POLICY }).to_string();

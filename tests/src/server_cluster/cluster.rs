@@ -7,7 +7,7 @@ use tenure_client::proto::{GetClusterStatusResponse, Member, MemberRole};
 use tenure_client::{Client, Health, Secret};
 
 use super::node::builder;
-use super::{Authority, Host, Outcome, SOON, ServerNode, tenure_binary, until};
+use super::{Authority, Host, Outcome, SOON, ServerNode, SlowHardware, tenure_binary, until};
 
 /// How the nodes of a cluster run.
 #[derive(Clone, Debug)]
@@ -30,6 +30,8 @@ pub struct ServerOptions {
     pub launcher: Vec<String>,
     /// Whether the nodes' wall clocks can be set (`ServerNode::shift_clock`).
     pub clocks: bool,
+    /// Whether the nodes' disks and links can be slowed down (`ServerCluster::hardware`).
+    pub slow_hardware: bool,
     /// Where the nodes run, one after the other; none: here.
     pub hosts: Vec<Host>,
 }
@@ -47,6 +49,7 @@ impl ServerOptions {
             top: String::new(),
             launcher: Vec::new(),
             clocks: false,
+            slow_hardware: false,
             hosts: Vec::new(),
         })
     }
@@ -80,6 +83,7 @@ pub struct ServerCluster {
     pub authority: Authority,
     dir: PathBuf,
     logs: PathBuf,
+    hardware: Vec<SlowHardware>,
     /// What init showed, or what a test put in its place.
     pub keys: Option<Keys>,
 }
@@ -94,11 +98,16 @@ impl ServerCluster {
             authority: Authority::new()?,
             dir: dir.to_owned(),
             logs: logs.to_owned(),
+            hardware: Vec::new(),
             keys: None,
         };
         for _ in 0..cluster.options.nodes {
             let node = cluster.new_node()?;
             cluster.nodes.push(node);
+        }
+        if cluster.options.slow_hardware {
+            let attached = SlowHardware::attach(&mut cluster.nodes).await;
+            cluster.hardware = attached.map_err(|error| format!("slow hardware: {error}"))?;
         }
         for index in 0..cluster.nodes.len() {
             cluster.launch(index)?;
@@ -157,6 +166,12 @@ impl ServerCluster {
         self.nodes
             .get_mut(index)
             .ok_or_else(|| format!("there is no node {index}"))
+    }
+
+    /// Returns the controls of a node's disk and link.
+    pub fn hardware(&self, index: usize) -> Outcome<&SlowHardware> {
+        let hardware = self.hardware.get(index);
+        hardware.ok_or_else(|| format!("node {index} does not run on slow hardware"))
     }
 
     /// Starts a node again and waits until it answers. It is sealed. One that still runs is killed

@@ -9,6 +9,7 @@ mod certificates;
 mod cluster;
 mod network;
 mod node;
+mod slow;
 mod traffic;
 mod until;
 
@@ -18,6 +19,7 @@ pub use certificates::Authority;
 pub use cluster::{Keys, ServerCluster, ServerOptions};
 pub use network::{Host, Network, may_make_networks};
 pub use node::{ServerNode, refused_token};
+pub use slow::{Link, SlowHardware};
 pub use traffic::{Notes, Traffic};
 pub use until::{SOON, in_parallel, until};
 

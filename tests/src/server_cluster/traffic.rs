@@ -99,6 +99,16 @@ pub struct Traffic {
 impl Traffic {
     /// Starts `writers` clients over the nodes of `indexes`; each begins at another one.
     pub fn start(cluster: &ServerCluster, indexes: &[usize], writers: usize) -> Outcome<Self> {
+        Self::paced(cluster, indexes, writers, Duration::ZERO)
+    }
+
+    /// Like [`Self::start`], with a pause after each token, so that the load leaves CPU time free.
+    pub fn paced(
+        cluster: &ServerCluster,
+        indexes: &[usize],
+        writers: usize,
+        pause: Duration,
+    ) -> Outcome<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
         let times = Arc::new(Mutex::new(Vec::new()));
@@ -113,6 +123,7 @@ impl Traffic {
                 order.iter().map(|index| cluster.root_at(*index)).collect();
             let writer = Writer {
                 number,
+                pause,
                 client,
                 lookers: lookers?,
                 stop: Arc::clone(&stop),
@@ -189,6 +200,7 @@ impl Drop for Traffic {
 
 struct Writer {
     number: usize,
+    pause: Duration,
     client: Client,
     lookers: Vec<Client>,
     stop: Arc<AtomicBool>,
@@ -226,6 +238,9 @@ impl Writer {
                 0 => self.revoke(token, count).await,
                 3 => self.renew(token, count).await,
                 _ => self.notes.live.push(token),
+            }
+            if !self.pause.is_zero() {
+                sleep(self.pause).await;
             }
         }
         self.notes

@@ -1,0 +1,140 @@
+//! The liveness and safety checks that run during and after each fault.
+
+use std::time::{Duration, Instant};
+
+use tenure_client::proto::{CreateTokenRequest, MountRequest, WriteRequest};
+use tenure_client::{Client, Health, Secret};
+use tenure_tests::server_cluster::{
+    Outcome, SOON, ServerCluster, ServerOptions, Traffic, tenure_binary, until,
+};
+use tenure_tests::{Process, Scenario};
+
+use crate::{ALL, ensure, make, seconds, start, text, wish};
+
+/// How long a healthy majority may take to serve. The guarantee is five seconds; the rest is for
+/// other tests on the same cores.
+const SERVES_WITHIN: Duration = Duration::from_secs(20);
+/// TTL of the token and the lease that a client keeps renewing.
+const TTL_SECONDS: i64 = 20;
+
+/// A cluster of three on slow hardware, with a writer and a client that renews a lease.
+pub struct Checker<'a> {
+    pub scenario: &'a Scenario,
+    pub cluster: ServerCluster,
+    traffic: Traffic,
+    token: Secret,
+    lease: String,
+    _renewer: Process,
+}
+
+impl<'a> Checker<'a> {
+    pub async fn start(scenario: &'a Scenario) -> Outcome<Self> {
+        let options = ServerOptions {
+            slow_hardware: true,
+            log_level: "info".to_owned(),
+            ..ServerOptions::new(3)?
+        };
+        let cluster = start(scenario, options).await?;
+        let root = cluster.client()?;
+        let mount = MountRequest {
+            path: "kv".to_owned(),
+            r#type: "kv".to_owned(),
+            ..MountRequest::default()
+        };
+        root.mount(mount).await.map_err(text)?;
+        let periodic = CreateTokenRequest {
+            ttl: None,
+            period: seconds(TTL_SECONDS),
+            ..wish("renewer")
+        };
+        let (token, _) = make(&root, periodic).await?;
+        let client = root.with_token(token.clone()).map_err(text)?;
+        let lease = crate::streams::granted(&client, "job", TTL_SECONDS).await?;
+
+        let ca = scenario.dir().join("ca.pem");
+        std::fs::write(&ca, cluster.authority.pem()).map_err(text)?;
+        let addresses: Vec<String> = cluster.nodes.iter().map(|node| node.url()).collect();
+        let mut command = tenure_tests::command(tenure_binary()?);
+        command
+            .args(["lease", "keep-alive", "-and-token", &lease])
+            .env("TENURE_ADDR", addresses.join(","))
+            .env("TENURE_CACERT", ca)
+            .env("TENURE_TOKEN", token.expose());
+        Ok(Self {
+            _renewer: Process::spawn(command, &scenario.logs(), "renewer").map_err(text)?,
+            traffic: Traffic::paced(&cluster, &ALL, 2, Duration::from_millis(50))?,
+            scenario,
+            cluster,
+            token,
+            lease,
+        })
+    }
+
+    /// Checks that each of `nodes` is ready, and writes and reads back a secret of `bytes` there.
+    pub async fn serves(&self, nodes: &[usize], bytes: usize) -> Outcome<()> {
+        let began = Instant::now();
+        for index in nodes {
+            let client = self
+                .cluster
+                .root_at(*index)?
+                .with_retry_window(Duration::ZERO);
+            let what = format!("node {index} serves");
+            until(&what, SERVES_WITHIN, async || {
+                round_trip(&client, bytes).await
+            })
+            .await?;
+            self.scenario
+                .say(format!("{what} after {} ms", began.elapsed().as_millis()));
+        }
+        for index in nodes {
+            let node = self.cluster.node(*index)?;
+            node.wait_health("tenure.ready", Health::Serving).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks that nothing acknowledged was lost and that the renewed lease survived.
+    pub async fn finish(self) -> Outcome<()> {
+        let notes = self.traffic.finish().await?;
+        notes.verify(&self.cluster, &ALL).await?;
+        let client = self
+            .cluster
+            .client()?
+            .with_token(self.token)
+            .map_err(text)?;
+        let lease = client.lookup_lease(&self.lease).await;
+        lease
+            .map(drop)
+            .map_err(|error| format!("the renewed lease: {error}"))
+    }
+}
+
+async fn round_trip(client: &Client, bytes: usize) -> Outcome<()> {
+    let path = "kv/probe".to_owned();
+    let marker = format!("{:?}", Instant::now());
+    let data = serde_json::json!({"marker": marker, "padding": "x".repeat(bytes)});
+    let write = WriteRequest {
+        path: path.clone(),
+        data: data.to_string().into(),
+        ..WriteRequest::default()
+    };
+    client.write(write).await.map_err(text)?;
+    let read = client.read(&path, b"").await.map_err(text)?;
+    ensure(
+        String::from_utf8_lossy(&read.data).contains(&marker),
+        || "a stale read".into(),
+    )
+}
+
+/// Waits until a node is not ready and names `kind` as the cause.
+pub async fn has_problem(cluster: &ServerCluster, index: usize, kind: &str) -> Outcome<()> {
+    let node = cluster.node(index)?;
+    until(kind, SOON, async || {
+        let problems = node.status().await.map_err(text)?.problems;
+        ensure(problems.iter().any(|problem| problem.kind == kind), || {
+            format!("{problems:?}")
+        })
+    })
+    .await?;
+    node.wait_health("tenure.ready", Health::NotServing).await
+}

@@ -1,0 +1,182 @@
+//! The faults, and what the cluster must do during each.
+
+use std::time::Duration;
+
+use tenure_tests::server_cluster::{Link, Outcome, SOON, until};
+
+use super::check::{Checker, has_problem};
+use crate::{ALL, ensure, others};
+
+/// The fsync delay of a disk that hangs.
+pub const HANG: Duration = Duration::MAX;
+const SMALL_BYTES: usize = 100;
+const LARGE_BYTES: usize = 900_000;
+
+#[derive(Clone, Copy, Debug)]
+pub enum Target {
+    Leader,
+    Follower,
+    All,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Fault {
+    /// A round trip of 100 ms.
+    Latency,
+    /// 250 ms for each fsync.
+    SlowDisk,
+    /// 10 Mbit/s.
+    Bandwidth,
+    HungDisk,
+    /// Heartbeats pass, but log data does not.
+    LargePacketLoss,
+    Pause,
+    Seal,
+    StepDown,
+    /// A step-down to a node that has just died, while the third node is sealed.
+    FailedTransfer,
+}
+
+impl Fault {
+    pub const ALL: [Self; 9] = [
+        Self::Latency,
+        Self::SlowDisk,
+        Self::Bandwidth,
+        Self::HungDisk,
+        Self::LargePacketLoss,
+        Self::Pause,
+        Self::Seal,
+        Self::StepDown,
+        Self::FailedTransfer,
+    ];
+
+    /// Returns the targets that leave a healthy majority.
+    pub fn targets(self) -> &'static [Target] {
+        match self {
+            Self::Latency | Self::SlowDisk | Self::Bandwidth => {
+                &[Target::Leader, Target::Follower, Target::All]
+            }
+            Self::HungDisk | Self::Pause | Self::Seal => &[Target::Leader, Target::Follower],
+            Self::LargePacketLoss | Self::StepDown | Self::FailedTransfer => &[Target::Leader],
+        }
+    }
+
+    /// Applies the fault, checks that the healthy nodes serve, and repairs it.
+    pub async fn survive(self, checker: &mut Checker<'_>, target: Target) -> Outcome<()> {
+        let leader = checker.cluster.wait_active().await?;
+        let victims = match target {
+            Target::Leader => vec![leader],
+            Target::Follower => vec![others(leader)[0]],
+            Target::All => ALL.to_vec(),
+        };
+        let (victim, cluster) = (victims[0], &mut checker.cluster);
+        let (link, sync_delay) = self.hardware();
+        for index in &victims {
+            cluster.hardware(*index)?.set_link(link);
+            cluster.hardware(*index)?.set_sync_delay(sync_delay);
+        }
+        match self {
+            Self::Latency | Self::SlowDisk => {
+                serve_elect_and_catch_up(checker, leader, SMALL_BYTES).await?
+            }
+            Self::Bandwidth => serve_elect_and_catch_up(checker, leader, LARGE_BYTES).await?,
+            Self::HungDisk => {
+                has_problem(cluster, victim, "disk_stalled").await?;
+                checker.serves(&others(victim), SMALL_BYTES).await?;
+            }
+            Self::LargePacketLoss => checker.serves(&others(victim), 100_000).await?,
+            Self::Pause => {
+                cluster.node_mut(victim)?.process()?.pause();
+                checker.serves(&others(victim), SMALL_BYTES).await?;
+                checker.cluster.node_mut(victim)?.process()?.resume();
+            }
+            Self::Seal => {
+                let client = cluster.root_at(victim)?;
+                until("the node is sealed", SOON, async || client.seal().await).await?;
+                checker.serves(&others(victim), SMALL_BYTES).await?;
+                checker.cluster.unseal(victim).await?;
+            }
+            Self::StepDown => {
+                let client = cluster.client()?;
+                until("a step-down", SOON, async || client.step_down().await).await?;
+            }
+            Self::FailedTransfer => fail_a_transfer(checker, leader).await?,
+        }
+        for index in victims {
+            let hardware = checker.cluster.hardware(index)?;
+            hardware.set_link(Link::default());
+            hardware.set_sync_delay(Duration::ZERO);
+        }
+        checker.serves(&ALL, SMALL_BYTES).await
+    }
+
+    fn hardware(self) -> (Link, Duration) {
+        let (mut link, mut sync_delay) = (Link::default(), Duration::ZERO);
+        match self {
+            Self::Latency => link.round_trip = Duration::from_millis(100),
+            Self::Bandwidth => link.bits_per_second = Some(10_000_000),
+            Self::LargePacketLoss => link.drops_large_packets = true,
+            Self::SlowDisk => sync_delay = Duration::from_millis(250),
+            Self::HungDisk => sync_delay = HANG,
+            Self::Pause | Self::Seal | Self::StepDown | Self::FailedTransfer => {}
+        }
+        (link, sync_delay)
+    }
+}
+
+/// Within the supported range, every node serves under the same leader, the followers replace a dead
+/// leader, and that node catches up afterwards.
+async fn serve_elect_and_catch_up(
+    checker: &mut Checker<'_>,
+    leader: usize,
+    bytes: usize,
+) -> Outcome<()> {
+    checker.serves(&ALL, bytes).await?;
+    let active = checker.cluster.wait_active().await?;
+    ensure(active == leader, || {
+        format!("node {active} replaced a healthy leader")
+    })?;
+    checker.cluster.node_mut(leader)?.kill();
+    checker.serves(&others(leader), bytes).await?;
+    checker.cluster.restart(leader).await?;
+    checker.cluster.unseal(leader).await?;
+    checker.serves(&[leader], SMALL_BYTES).await
+}
+
+async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<()> {
+    let ([dead, sealed], cluster) = (others(leader), &mut checker.cluster);
+    cluster.restart(sealed).await?;
+    let name = cluster.node(sealed)?.name.clone();
+    until("the leader sees the sealed node", SOON, async || {
+        let state = cluster.member(sealed).await?.state;
+        ensure(state.is_some_and(|state| state.sealed), || {
+            format!("{name} is not sealed")
+        })
+    })
+    .await?;
+    // The target looks healthy and caught up until the transfer reaches it.
+    cluster.hardware(dead)?.set_link(Link {
+        round_trip: Duration::from_millis(400),
+        ..Link::default()
+    });
+    let client = cluster.root_at(leader)?.with_retry_window(Duration::ZERO);
+    let step_down = tokio::spawn(async move { client.step_down().await });
+    let log = cluster.node_mut(leader)?.process()?.stderr().to_owned();
+    let transfers = || {
+        std::fs::read_to_string(&log)
+            .map_or(0, |log| log.matches("handing over leadership").count())
+    };
+    let before = transfers();
+    until("the transfer begins", SOON, async || {
+        ensure(transfers() > before || step_down.is_finished(), || {
+            "not yet".into()
+        })
+    })
+    .await?;
+    cluster.node_mut(dead)?.kill();
+    cluster.hardware(dead)?.set_link(Link::default());
+    checker.serves(&[leader], SMALL_BYTES).await?;
+    checker.cluster.restart(dead).await?;
+    checker.cluster.unseal(dead).await?;
+    checker.cluster.unseal(sealed).await
+}

@@ -1,0 +1,188 @@
+//! A healthy majority always serves: slow, hung and paused nodes, with default settings.
+
+mod check;
+mod fault;
+
+use std::time::Duration;
+
+use tenure_tests::server_cluster::{Link, Outcome, SOON, ServerOptions, until};
+use tenure_tests::{Random, Scenario};
+
+use self::check::{Checker, has_problem};
+use self::fault::{Fault, HANG, Target};
+use crate::{ensure, make, run, start, text, wish};
+
+/// Applies each fault in turn to one cluster, and checks liveness during it and safety at the end.
+async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> Outcome<()> {
+    let mut checker = Checker::start(scenario).await?;
+    for (fault, target) in rounds {
+        scenario.say(format!("{fault:?} on {target:?}"));
+        fault.survive(&mut checker, *target).await?;
+    }
+    checker.finish().await
+}
+
+#[test]
+fn a_slow_link_serves_and_elects() {
+    run("liveness::a_slow_link", async |scenario| {
+        let rounds = [
+            (Fault::Latency, Target::Leader),
+            (Fault::Latency, Target::All),
+        ];
+        survive(scenario, &rounds).await
+    });
+}
+
+#[test]
+fn slow_disks_serve_and_elect() {
+    run("liveness::slow_disks", async |scenario| {
+        survive(scenario, &[(Fault::SlowDisk, Target::All)]).await
+    });
+}
+
+#[test]
+fn a_narrow_link_carries_large_writes() {
+    run("liveness::a_narrow_link", async |scenario| {
+        survive(scenario, &[(Fault::Bandwidth, Target::All)]).await
+    });
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_is_replaced() {
+    run("liveness::a_leader_with_a_hung_disk", async |scenario| {
+        survive(scenario, &[(Fault::HungDisk, Target::Leader)]).await
+    });
+}
+
+#[test]
+fn a_leader_that_moves_no_data_is_replaced() {
+    run("liveness::a_leader_that_moves_no_data", async |scenario| {
+        survive(scenario, &[(Fault::LargePacketLoss, Target::Leader)]).await
+    });
+}
+
+#[test]
+fn a_leader_recovers_from_a_failed_transfer() {
+    run("liveness::a_leader_recovers", async |scenario| {
+        survive(scenario, &[(Fault::FailedTransfer, Target::Leader)]).await
+    });
+}
+
+#[test]
+fn a_single_node_reports_its_hung_disk() {
+    run("liveness::a_single_node", async |scenario| {
+        let options = ServerOptions {
+            slow_hardware: true,
+            ..ServerOptions::new(1)?
+        };
+        let cluster = start(scenario, options).await?;
+        let client = cluster
+            .client()?
+            .with_retry_window(Duration::ZERO)
+            .with_deadline(SOON);
+        cluster.hardware(0)?.set_sync_delay(HANG);
+        let error = client.create_token(wish("hung")).await.err();
+        let error = error.ok_or("a write succeeded without an fsync")?;
+        let is_prompt = error.code() == tonic::Code::Unavailable;
+        ensure(
+            is_prompt && error.applied() == tenure_client::Applied::Maybe,
+            || text(&error),
+        )?;
+        has_problem(&cluster, 0, "disk_stalled").await?;
+        cluster.hardware(0)?.set_sync_delay(Duration::ZERO);
+        cluster.wait_writable(SOON).await
+    });
+}
+
+/// The old leader keeps its connections open, so only the change of leader can end the wait.
+#[test]
+fn a_forwarded_write_fails_when_its_leader_is_replaced() {
+    run("liveness::a_forwarded_write", async |scenario| {
+        let mut checker = Checker::start(scenario).await?;
+        let cluster = &mut checker.cluster;
+        let (leader, standby) = (cluster.wait_active().await?, cluster.standby().await?);
+        let client = cluster
+            .root_at(standby)?
+            .with_retry_window(Duration::ZERO)
+            .with_deadline(SOON);
+        make(&client, wish("opens the connection")).await?;
+        cluster.node_mut(leader)?.process()?.pause();
+        // The keepalive of the connection would take 15 seconds.
+        let write =
+            tokio::time::timeout(Duration::from_secs(12), client.create_token(wish("lost")));
+        let error = write
+            .await
+            .map_err(text)?
+            .err()
+            .ok_or("a paused leader responded")?;
+        ensure(error.applied() == tenure_client::Applied::Maybe, || {
+            text(&error)
+        })
+    });
+}
+
+/// A read once began again whenever a revocation was applied during its round trip to the leader.
+#[test]
+fn a_distant_standby_reads_beside_revocations() {
+    run("liveness::a_distant_standby", async |scenario| {
+        let options = ServerOptions {
+            slow_hardware: true,
+            ..ServerOptions::new(3)?
+        };
+        let mut cluster = start(scenario, options).await?;
+        let (leader, standby) = (cluster.wait_active().await?, cluster.standby().await?);
+        let round_trip = Duration::from_millis(300);
+        cluster.hardware(standby)?.set_link(Link {
+            round_trip,
+            ..Link::default()
+        });
+        let (writer, reader) = (cluster.root_at(leader)?, cluster.root_at(standby)?);
+        let revoke = async {
+            loop {
+                let (parent, _) = make(&writer, wish("parent")).await?;
+                make(
+                    &writer.with_token(parent.clone()).map_err(text)?,
+                    wish("child"),
+                )
+                .await?;
+                writer.revoke_token(&parent).await.map_err(text)?;
+            }
+        };
+        let read = async {
+            for _ in 0..5 {
+                until("a read", SOON, async || reader.lookup_self().await).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            outcome = revoke => outcome,
+            outcome = read => outcome,
+        }
+    });
+}
+
+fn random_rounds(random: &mut Random) -> Vec<(Fault, Target)> {
+    let mut pick = |count: usize| random.below(count as u64) as usize;
+    let round = |_| {
+        let fault = Fault::ALL[pick(Fault::ALL.len())];
+        (fault, fault.targets()[pick(fault.targets().len())])
+    };
+    (0..3).map(round).collect()
+}
+
+macro_rules! seeded {
+    ($($name:ident)*) => {$(
+        #[test]
+        #[ignore = "make test-liveness"]
+        fn $name() {
+            run(concat!("liveness::", stringify!($name)), async |scenario| {
+                survive(scenario, &random_rounds(&mut scenario.random())).await
+            });
+        }
+    )*};
+}
+
+seeded! {
+    seed_01 seed_02 seed_03 seed_04 seed_05 seed_06 seed_07 seed_08 seed_09 seed_10
+    seed_11 seed_12 seed_13 seed_14 seed_15 seed_16 seed_17 seed_18 seed_19 seed_20
+}

@@ -1,0 +1,141 @@
+//! An operator's mistake is rejected with its cause, and the cluster keeps serving.
+
+use std::path::Path;
+
+use tenure_client::{Applied, Health, Peer};
+use tenure_tests::process::copy_dir;
+use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, until};
+
+use crate::{ensure, make, others, run, text, three, wish};
+
+/// Waits until a node's process fails with `message` in its log.
+async fn fails_with(cluster: &mut ServerCluster, index: usize, message: &str) -> Outcome<()> {
+    let process = cluster.node_mut(index)?.process()?;
+    let status = until("the node stops", SOON, async || {
+        process.exited().ok_or("it runs")
+    })
+    .await?;
+    let log = std::fs::read_to_string(process.stderr()).map_err(text)?;
+    ensure(!status.success() && log.contains(message), || {
+        format!("{status}: {}", process.log_tail(10))
+    })
+}
+
+/// Waits until the leader reports a member with lost data, or no longer does.
+async fn wait_reported(cluster: &ServerCluster, leader: usize, expected: bool) -> Outcome<()> {
+    until("the leader's problems", SOON, async || {
+        let problems = cluster.node(leader)?.status().await.map_err(text)?.problems;
+        let found = problems
+            .iter()
+            .any(|problem| problem.kind == "member_lost_data");
+        ensure(found == expected, || format!("{problems:?}"))
+    })
+    .await
+}
+
+fn replace_dir(from: &Path, to: &Path) -> Outcome<()> {
+    std::fs::remove_dir_all(to)
+        .and_then(|()| copy_dir(from, to))
+        .map_err(text)
+}
+
+#[test]
+fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
+    run(
+        "operator_errors::a_follower_from_an_older_copy",
+        async |scenario| {
+            let mut cluster = three(scenario).await?;
+            let (leader, follower) = (cluster.wait_active().await?, cluster.standby().await?);
+            let (data, copy) = (
+                cluster.node(follower)?.data.clone(),
+                scenario.dir().join("copy"),
+            );
+            cluster.node_mut(follower)?.kill();
+            copy_dir(&data, &copy).map_err(text)?;
+            cluster.restart(follower).await?;
+            let (token, _) = make(&cluster.root_at(leader)?, wish("after the copy")).await?;
+            cluster.unseal(follower).await?;
+            cluster.wait_complete().await?;
+
+            cluster.node_mut(follower)?.kill();
+            replace_dir(&copy, &data)?;
+            cluster.launch(follower)?;
+            fails_with(&mut cluster, follower, "is an older copy").await?;
+            wait_reported(&cluster, leader, true).await?;
+            make(&cluster.root_at(leader)?, wish("still serving")).await?;
+            // A restart does not hide it.
+            cluster.launch(follower)?;
+            fails_with(&mut cluster, follower, "the log came back shorter").await?;
+
+            std::fs::remove_dir_all(&data).map_err(text)?;
+            cluster.restart(follower).await?;
+            cluster.unseal(follower).await?;
+            cluster.node(follower)?.accepts(&token).await?;
+            wait_reported(&cluster, leader, false).await
+        },
+    );
+}
+
+#[test]
+fn removing_a_member_that_the_quorum_needs_is_rejected() {
+    run("operator_errors::removing_a_member", async |scenario| {
+        let mut cluster = three(scenario).await?;
+        let leader = cluster.wait_active().await?;
+        let [dead, healthy] = others(leader);
+        let (dead_member, healthy_member) =
+            (cluster.member(dead).await?, cluster.member(healthy).await?);
+        cluster.node_mut(dead)?.kill();
+        let client = cluster.root_at(leader)?;
+        let error = client
+            .remove_peer(Peer::Id(healthy_member.node_id))
+            .await
+            .err();
+        let error = error.ok_or("the healthy follower was removed")?;
+        let names_cause = error.to_string().contains(&dead_member.name);
+        ensure(names_cause && error.applied() == Applied::No, || {
+            text(&error)
+        })?;
+        make(&client, wish("still serving")).await?;
+        client
+            .remove_peer(Peer::Id(dead_member.node_id))
+            .await
+            .map_err(text)
+    });
+}
+
+#[test]
+fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
+    run(
+        "operator_errors::a_cloned_data_directory",
+        async |scenario| {
+            let mut cluster = three(scenario).await?;
+            let original = cluster.standby().await?;
+            let clone = cluster.add_node().await?;
+            cluster.node_mut(clone)?.kill();
+            let (data, copy) = (
+                cluster.node(original)?.data.clone(),
+                cluster.node(clone)?.data.clone(),
+            );
+            cluster.node_mut(original)?.kill();
+            replace_dir(&data, &copy)?;
+            cluster.restart(original).await?;
+            cluster.unseal(original).await?;
+
+            cluster.launch(clone)?;
+            fails_with(&mut cluster, clone, "is already running at").await?;
+            let (token, _) = make(&cluster.root_at(original)?, wish("after the clone")).await?;
+            cluster.node(original)?.accepts(&token).await?;
+
+            // With the original gone, its directory runs under another name and address.
+            cluster.node_mut(original)?.kill();
+            replace_dir(&data, &copy)?;
+            cluster.restart(clone).await?;
+            cluster.unseal(clone).await?;
+            cluster
+                .node(clone)?
+                .wait_health("tenure.ready", Health::Serving)
+                .await?;
+            cluster.node(clone)?.accepts(&token).await
+        },
+    );
+}
