@@ -1,9 +1,10 @@
 # Thin: each target names one command. The first run on a machine installs the Debian
 # packages that are missing and compiles RocksDB once (three minutes on two cores).
 CARGO := .ci/cargo
+TENURE := "$${CARGO_TARGET_DIR:-target}/debug/tenure"
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-agent test test-setup test-deploy test-proto docs lint fmt check build bench bench-quick conformance compare bench-failover \
+.PHONY: help demo demo-agent test test-unit test-liveness test-soak test-setup test-deploy test-proto docs lint fmt check build bench bench-quick conformance compare bench-failover \
 	bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -21,18 +22,31 @@ demo-agent: ## the tutorial of the agent: login, a database user on lease, the c
 	$(CARGO) build --locked --no-default-features -p tenure-cli -p tenure-tests --bin tenure --bin demo_agent
 	"$${CARGO_TARGET_DIR:-target}/debug/demo_agent"
 
-test: test-deploy test-proto test-setup ## all tests: units, properties, crash tests, clusters of real processes
-	$(CARGO) build --locked --workspace --all-targets
-	tests/foreign/run "$${CARGO_TARGET_DIR:-target}/debug/tenure"
-	$(CARGO) test --locked --workspace
+test: ## all tests: units, properties, crash tests, clusters of real processes
+	.ci/stage tools $(MAKE) test-setup
+	.ci/stage schemas $(MAKE) test-deploy test-proto
+	.ci/stage build $(CARGO) build --locked --workspace --all-targets
+	.ci/stage clients .ci/isolated tests/foreign/run $(TENURE)
+	.ci/stage soak .ci/isolated tests/soak/run --short $(TENURE)
+	.ci/stage doctests .ci/isolated $(CARGO) test --locked --workspace --doc
+	.ci/stage tests .ci/nextest
+
+test-unit: ## the unit tests only; needs neither Python nor PostgreSQL
+	.ci/nextest --lib
 
 test-setup:
 	.ci/setup --tests >/dev/null
+	.ci/test-tools
 
-PROBES ?= ../shared/probes
-conformance: ## the HTTP API against the suite of cases in $(PROBES), with totals
-	$(CARGO) build --locked -p tenure-cli
-	tests/conformance/run --tenure "$${CARGO_TARGET_DIR:-target}/debug/tenure" --probes "$(PROBES)"
+test-liveness: ## 20 seeds of slow, hung and paused nodes, with safety and liveness checks
+	$(CARGO) build --locked --workspace --all-targets
+	.ci/nextest --test e2e --run-ignored only liveness::
+
+test-soak: build ## 90 simulated days, idle and busy: memory, disk and CPU must not grow
+	.ci/isolated tests/soak/run $(TENURE)
+
+conformance: build ## the HTTP API against the conformance suite, with totals
+	.ci/isolated tests/conformance/run --tenure $(TENURE) --probes tests/conformance/suite
 
 compare: ## the same requests and command lines against Tenure and OpenBao, which it downloads (minutes)
 	$(CARGO) build --locked -p tenure-cli
