@@ -72,6 +72,17 @@ impl Default for TokenParams {
     }
 }
 
+/// Returns the path under which a login's token is recorded. If the path ends in the caller's name,
+/// it gets the auth method's spelling, so that revoking that prefix reaches all of the user's tokens.
+fn source_path(path: &str, alias: &str) -> String {
+    match path.rsplit_once("/login/") {
+        Some((mount, name)) if name.to_lowercase() == alias.to_lowercase() => {
+            format!("{mount}/login/{alias}")
+        }
+        _ => path.to_owned(),
+    }
+}
+
 /// Makes a token for somebody whom the auth method at `mount` calls `alias`, by a request to this path. It
 /// has no parent, and belongs to the entity of that alias, which is made if there is none. `renewal` is for
 /// the auth method, when the token is renewed.
@@ -113,7 +124,7 @@ pub fn login(
         accessor: is_service.then(|| Accessor::issue(random)),
         ancestors: Vec::new(),
         policies,
-        path: path.to_owned(),
+        path: source_path(path, alias),
         display_name: DisplayName::for_login(mount.path.as_str(), &terms.display_name),
         meta: terms.meta,
         uses_left: terms.num_uses,
@@ -196,4 +207,21 @@ pub(super) fn renewed(
         ..record.clone()
     };
     Ok((bounds(context, mount, terms.max_ttl), record))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::source_path;
+
+    #[test]
+    fn the_source_path_has_one_spelling_for_each_user() {
+        assert_eq!(
+            source_path("auth/Staff/login/ANN", "ann"),
+            "auth/Staff/login/ann"
+        );
+        assert_eq!(
+            source_path("auth/github/login", "Login"),
+            "auth/github/login"
+        );
+    }
 }
