@@ -1,5 +1,4 @@
-# Thin: each target names one command. The first run on a machine installs the Debian
-# packages that are missing and compiles RocksDB once (three minutes on two cores).
+# The first run on a machine installs missing Debian packages and compiles RocksDB.
 CARGO := .ci/cargo
 TENURE := "$${CARGO_TARGET_DIR:-target}/debug/tenure"
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
@@ -27,6 +26,7 @@ test: ## all tests: units, properties, crash tests, clusters of real processes
 	.ci/stage schemas $(MAKE) test-deploy test-proto
 	.ci/stage build $(CARGO) build --locked --workspace --all-targets
 	.ci/stage clients .ci/isolated tests/foreign/run $(TENURE)
+	.ci/stage guides .ci/isolated sh -c 'tests/guides/links && tests/guides/run "$$0"' $(TENURE)
 	.ci/stage soak .ci/isolated tests/soak/run --short $(TENURE)
 	.ci/stage doctests .ci/isolated $(CARGO) test --locked --workspace --doc
 	.ci/stage tests .ci/nextest

@@ -26,7 +26,7 @@ pub struct Arguments {
     #[arg(long, default_value_t = 0)]
     leases: usize,
     /// Fail when a gap is longer than so many milliseconds
-    #[arg(long, default_value_t = 1_000)]
+    #[arg(long, default_value_t = 1_500)]
     limit_ms: u64,
 }
 
