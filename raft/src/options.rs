@@ -41,6 +41,11 @@ impl Default for Timing {
 /// lease of its new configuration, which is 500 ms after a rollback to an earlier release.
 const READ_LEASE_MAX: Duration = Duration::from_millis(300);
 
+/// Shortens a lease to allow for clocks that run at different rates.
+fn with_margin(lease: Duration) -> Duration {
+    lease / 5 * 3
+}
+
 impl Timing {
     /// How long a voter rejects other candidates after it heard from its leader.
     pub fn lease(&self) -> Duration {
@@ -48,9 +53,16 @@ impl Timing {
     }
 
     /// Returns how old a quorum's acknowledgement may be for a lease read, given the shortest lease
-    /// that another voter promises. The margin covers clocks that run at different rates.
+    /// that another voter promises.
     pub fn read_lease(&self, shortest_promise: Duration) -> Duration {
-        (self.lease().min(shortest_promise) * 3 / 5).min(READ_LEASE_MAX)
+        self.safe_lease()
+            .min(with_margin(shortest_promise))
+            .min(READ_LEASE_MAX)
+    }
+
+    /// Returns the part of [`Self::lease`] that the leader may rely on.
+    pub fn safe_lease(&self) -> Duration {
+        with_margin(self.lease())
     }
 
     /// A sealed node stands for election only after this long without a leader.

@@ -8,11 +8,7 @@ use std::{
     time::Duration,
 };
 
-use openraft::{
-    Raft,
-    async_runtime::watch::WatchReceiver,
-    errors::{LinearizableReadError, RaftError},
-};
+use openraft::{Raft, async_runtime::watch::WatchReceiver};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},
@@ -296,10 +292,12 @@ impl Confirm {
         &self,
         option: openraft::raft::linearizable_read::LinearizerOption,
     ) -> Result<ReadPoint, ReadError> {
-        let confirmed = self.raft.get_read_linearizer(option).await;
-        let linearizer = confirmed.map_err(
-            |_: RaftError<TypeConfig, LinearizableReadError<TypeConfig>>| ReadError::NoLeader,
-        )?;
+        // openraft's own timeout does not fire while its core waits for the disk.
+        let confirmed =
+            tokio::time::timeout(self.wait() * 2, self.raft.get_read_linearizer(option));
+        let Ok(Ok(linearizer)) = confirmed.await else {
+            return Err(ReadError::NoLeader);
+        };
         Ok(ReadPoint {
             index: linearizer.read_log_id().index(),
             time_ms: self.clock.now_ms(),

@@ -65,7 +65,7 @@ fn a_follower_from_an_older_copy_stops_and_the_leader_reports_it() {
             make(&cluster.root_at(leader)?, wish("still serving")).await?;
             // A restart does not hide it.
             cluster.launch(follower)?;
-            fails_with(&mut cluster, follower, "the log came back shorter").await?;
+            fails_with(&mut cluster, follower, "the Raft log is shorter").await?;
 
             std::fs::remove_dir_all(&data).map_err(text)?;
             cluster.restart(follower).await?;
@@ -135,6 +135,11 @@ fn a_cloned_data_directory_stops_but_a_renamed_one_runs() {
                 .node(clone)?
                 .wait_health("tenure.ready", Health::Serving)
                 .await?;
+            cluster.node(clone)?.accepts(&token).await?;
+
+            // Now the first directory is the outdated copy.
+            cluster.launch(original)?;
+            fails_with(&mut cluster, original, "is already running at").await?;
             cluster.node(clone)?.accepts(&token).await
         },
     );

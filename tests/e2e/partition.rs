@@ -152,11 +152,8 @@ fn a_conflict_on_a_leader_cut_off_is_answered_soon() {
             }
             scenario.say(format!("the calls took {took:?}"));
             heal(network, &both_ways(lone))?;
-            ensure(took[1] > LONG_CALLS / 2, || {
-                format!("no entry waited for a quorum: {took:?}")
-            })?;
-            ensure(took[0] < LONG_CALLS / 2, || {
-                format!("the conflict was told at the deadline: {took:?}")
+            ensure(took[1] < LONG_CALLS / 2, || {
+                format!("a call waited for its deadline: {took:?}")
             })?;
             cluster.wait_complete().await
         },

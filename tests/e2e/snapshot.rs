@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tenure_client::{Client, Secret};
-use tenure_raft::limits::{PEER_KEEPALIVE_INTERVAL_MS, PEER_KEEPALIVE_TIMEOUT_MS};
+use tenure_raft::limits::{PEER_BULK_KEEPALIVE_TIMEOUT_MS, PEER_KEEPALIVE_INTERVAL_MS};
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{
     Outcome, SOON, ServerCluster, ServerOptions, Traffic, refused_token, until,
@@ -24,7 +24,7 @@ const ENTRIES_KEPT: u64 = 100 + 300;
 /// A node that sleeps has given up no connection, and what was sent to it waits in there. Peers
 /// give their ends up when a probe has no answer; what is written later reaches it no more.
 const UNHEARD: Duration =
-    Duration::from_millis(PEER_KEEPALIVE_INTERVAL_MS + PEER_KEEPALIVE_TIMEOUT_MS + 1_000);
+    Duration::from_millis(PEER_KEEPALIVE_INTERVAL_MS + PEER_BULK_KEEPALIVE_TIMEOUT_MS + 1_000);
 
 /// A cluster that makes snapshots soon, and keeps little log behind them.
 async fn forgetful(scenario: &Scenario) -> Outcome<ServerCluster> {

@@ -34,8 +34,9 @@ pub enum LogError {
     /// Entries that were fsynced are gone: this node may have acknowledged them, so it must
     /// not vote. It is wiped and joins as a new node.
     #[error(
-        "the log came back shorter: it was durable up to index {marker}, now it ends at {}; \
-         wipe this node's data folder and let it join as a new node",
+        "the Raft log is shorter than it was: it was durable up to index {marker}, and now ends at \
+         {}. The disk lost data, or this is an older copy of the data directory. Empty the \
+         directory and join the cluster as a new node",
         found.map_or_else(|| "nothing".to_owned(), |found| found.to_string())
     )]
     Shorter {
@@ -104,7 +105,8 @@ impl LogStore {
             bytes += db.property_int_value(property)?.unwrap_or(0);
         }
         if let Some(last) = memory.last {
-            memory.sizes.add(last.index(), bytes);
+            let purged = memory.purged.map_or(0, |purged| purged.index());
+            memory.sizes.add_evenly(purged, last.index(), bytes);
         }
         let inner = Arc::new(Inner {
             db,

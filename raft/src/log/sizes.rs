@@ -10,7 +10,7 @@ struct Block {
     bytes: u64,
 }
 
-/// Consecutive blocks of entries, oldest first. The entries found at startup form one block.
+/// Consecutive blocks of entries, oldest first.
 #[derive(Default)]
 pub(super) struct Sizes(VecDeque<Block>);
 
@@ -23,6 +23,15 @@ impl Sizes {
                 open.bytes += bytes;
             }
             _ => self.0.push_back(Block { last_index, bytes }),
+        }
+    }
+
+    /// Adds the entries found at startup, as if they all had the same size.
+    pub fn add_evenly(&mut self, after: u64, last_index: u64, bytes: u64) {
+        let blocks = bytes.div_ceil(BLOCK_BYTES);
+        for block in 1..=blocks {
+            let index = after + last_index.saturating_sub(after) * block / blocks;
+            self.add(index, BLOCK_BYTES.min(bytes));
         }
     }
 
@@ -64,5 +73,9 @@ mod tests {
         assert_eq!(sizes.purge_point_for(40 * MIB), None);
         sizes.truncate(71);
         assert_eq!(sizes.purge_point_for(0), Some(70));
+
+        let mut found = Sizes::default();
+        found.add_evenly(1_000, 2_000, 100 * MIB);
+        assert_eq!(found.purge_point_for(40 * MIB), Some(1_600));
     }
 }

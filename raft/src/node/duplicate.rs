@@ -2,8 +2,8 @@
 //! together they could vote twice and would take turns at the member's address.
 //!
 //! A process that learns of another address for its own key asks for the status there. If another
-//! process responds, one of the two stops: the one whose name differs from the member's name, or
-//! else the one that started later. A node that was only moved or renamed finds no other process.
+//! process responds that started earlier, this one stops: the earlier one has the current log. A node
+//! that was only moved or renamed finds no other process.
 
 use std::{
     collections::BTreeSet,
@@ -18,6 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Node;
 use crate::{
+    codec,
     limits::PEER_CONNECT_TIMEOUT_MS,
     peers::{JoinPin, is_word},
 };
@@ -32,7 +33,7 @@ pub(super) fn now_ns() -> u64 {
 }
 
 impl Node {
-    /// Stops this node once another process has a better claim to its identity.
+    /// Stops this node if an older process has its identity.
     pub(super) async fn watch_for_duplicate(self) {
         loop {
             sleep(CHECK_EVERY).await;
@@ -51,14 +52,23 @@ impl Node {
         }
     }
 
-    /// Returns the addresses at which a peer has found this node's key.
+    /// Returns the addresses at which a peer has found this node's key, or has it listed.
     pub(super) fn own_addresses_in(&self, peer: &PeerStatusResponse) -> Vec<String> {
         let key = self.public_key();
-        let own = peer.found.iter().filter(|found| found.public_key == key);
-        own.map(|found| found.address.clone()).collect()
+        let found = peer.found.iter().filter(|found| found.public_key == key);
+        let mut addresses: Vec<_> = found.map(|found| found.address.clone()).collect();
+        let stored = peer
+            .membership
+            .as_ref()
+            .map(codec::stored_membership_from_proto);
+        if let (Some(Ok(stored)), Some(id)) = (stored, self.id()) {
+            let listed = stored.membership().get_node(&id);
+            addresses.extend(listed.map(|member| member.peer_address.clone()));
+        }
+        addresses
     }
 
-    /// Looks for a process with a better claim to this identity, at the member's listed address and
+    /// Looks for an older process with this identity, at the member's listed address and
     /// at `hints`. Returns the error to report if there is one.
     pub(super) async fn find_original(&self, hints: &[String]) -> Option<String> {
         let (config, own_start) = (&self.shared.config, self.shared.started_ns);
@@ -66,18 +76,16 @@ impl Node {
         let addresses: BTreeSet<&String> = (hints.iter().chain([&member.peer_address]))
             .filter(|address| **address != config.peer_address && is_word(address))
             .collect();
-        let own_rank = (config.name != member.name, own_start);
         let probes = addresses.into_iter().map(async |address| {
             let wait = Duration::from_millis(PEER_CONNECT_TIMEOUT_MS);
             let other = timeout(wait, self.status_of_twin(address)).await.ok()??;
-            // Earlier releases report neither name nor start time, and rank first.
-            let is_renamed = !other.name.is_empty() && other.name != member.name;
-            ((is_renamed, other.started_ns) < own_rank).then_some(address)
+            // Earlier releases report no start time, and so count as older.
+            (other.started_ns < own_start).then_some(address)
         });
         let original = join_all(probes).await.into_iter().flatten().next()?;
         Some(format!(
-            "member {} is already running at {original}, and this data directory is a copy of its \
-             own. To add a node, start it with an empty data directory",
+            "member {} is already running at {original}, from another copy of this data directory. \
+             To add a node, start it with an empty data directory",
             member.name
         ))
     }

@@ -2,10 +2,7 @@
 //! how they are, keep cluster time right, make snapshots, stand for election when it may,
 //! bring learners in, and let go of leadership that it can't use.
 
-use std::{
-    sync::{PoisonError, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use openraft::{ServerState, async_runtime::watch::WatchReceiver};
 use tenure_proto::internal as wire;
@@ -269,7 +266,6 @@ impl Node {
                 self.snapshot().await;
             }
             self.purge_by_size(core).await;
-            self.finish_alone(core).await;
             // What is heard is noted while its leader is known.
             self.quorum();
             if self.leader_lives(core) {
@@ -317,11 +313,9 @@ impl Node {
     /// Returns whether this node should let an election finish before it starts another one: it
     /// just stepped down, or it just voted and the winner needs time for its own fsyncs.
     fn defers_election(&self, core: &Core) -> bool {
-        let stand_after = self.shared.stand_after.lock();
-        let stand_after = *stand_after.unwrap_or_else(PoisonError::into_inner);
         let lease = self.shared.config.timing.lease();
         let vote_sync = core.log.last_vote_sync();
-        stand_after.is_some_and(|at| Instant::now() < at)
+        self.has_just_resigned()
             || vote_sync.is_some_and(|(at, took)| at.elapsed() < took.min(lease) * 2)
     }
 
@@ -336,22 +330,13 @@ impl Node {
     }
 
     /// Tells raft whether it may stand.
-    pub(super) async fn stand_if_allowed(&self) {
+    pub(super) fn stand_if_allowed(&self) {
         let Some(core) = self.core() else { return };
-        let allowed = self.may_stand(core);
+        // A single voter applies the end of its log only once it leads. It must stand even while
+        // sealed, because those entries may hold the keyring that unseals it.
+        let is_behind = core.state.applied().index < core.log.last_index();
+        let allowed = self.may_stand(core) || (is_behind && core.is_single_voter());
         core.raft.runtime_config().elect(allowed);
-        if allowed && core.is_single_voter() && core.leadership().is_none() {
-            let _ = core.raft.trigger().elect(true).await;
-        }
-    }
-
-    /// A single voter applies the end of its log only once it leads; sealed, it doesn't stand
-    /// by itself, and what it lacks may be the keyring that unseals it. It proposes nothing.
-    async fn finish_alone(&self, core: &Core) {
-        let behind = core.state.applied().index < core.log.last_index();
-        if behind && core.is_single_voter() && core.leadership().is_none() {
-            let _ = core.raft.trigger().elect(true).await;
-        }
     }
 
     /// Returns whether there is a leader that responds and still leads. Raft goes on naming one that

@@ -174,7 +174,7 @@ pub(crate) struct Shared {
     removed: AtomicBool,
     /// Set while this follower is too far behind its leader to serve reads.
     lagging: AtomicBool,
-    /// This node does not stand for election before then: it gave up leadership.
+    /// This node stays out of elections until then, because it gave up leadership.
     stand_after: Mutex<Option<Instant>>,
     /// Identifies this process among processes with the same data: see [`duplicate`].
     started_ns: u64,
@@ -224,7 +224,14 @@ impl Node {
         if !unsealed {
             self.deactivate();
         }
-        self.stand_if_allowed().await;
+        self.stand_if_allowed();
+        // A single voter need not wait for the election timer.
+        if let Some(core) = self
+            .core()
+            .filter(|core| unsealed && core.is_single_voter())
+        {
+            let _ = core.raft.trigger().elect(true).await;
+        }
     }
 
     /// Leadership as this node sees it, and its changes.
@@ -261,6 +268,9 @@ impl Node {
         deadline: Instant,
     ) -> Result<(View, u64), ReadError> {
         let core = self.core().ok_or(ReadError::NoLeader)?;
+        if self.is_disk_stalled() {
+            return Err(ReadError::NoLeader);
+        }
         core.reads.read(consistency, deadline).await
     }
 

@@ -35,6 +35,7 @@ impl PeerHandler for Node {
     fn votes_allowed(&self) -> bool {
         self.core().is_some_and(|core| {
             core.started.elapsed() > self.shared.config.timing.lease()
+                && !self.has_just_resigned()
                 && !self.shared.stop.is_cancelled()
         })
     }
@@ -119,7 +120,6 @@ impl PeerHandler for Node {
             api_address: self.shared.config.api_address.clone(),
             found: Vec::new(),
             disk_stalled: self.is_disk_stalled(),
-            name: self.shared.config.name.clone(),
             started_ns: self.shared.started_ns,
         }
     }

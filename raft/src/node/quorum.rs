@@ -67,7 +67,7 @@ impl Node {
     pub(super) fn leads_quorum(&self) -> bool {
         self.core().is_some_and(|core| {
             core.leadership().is_some()
-                && core.heard_by_quorum(self.shared.config.timing.lease() * 3 / 5)
+                && core.heard_by_quorum(self.shared.config.timing.safe_lease())
         })
     }
 

@@ -69,7 +69,7 @@ impl Node {
         let (mut lag, mut lag_target) = (Stall::new(), 0);
         loop {
             sleep(TICK).await;
-            self.stand_if_allowed().await;
+            self.stand_if_allowed();
 
             // Reach the leader's applied index, then aim for its next one.
             let applied = core.state.applied().index;
@@ -129,11 +129,19 @@ impl Node {
             && receiving.count() + 1 < quorum
     }
 
+    /// Returns whether this node is waiting for the other voters to elect its successor. It neither
+    /// stands nor responds to candidates: its longer log would make them back off.
+    pub(super) fn has_just_resigned(&self) -> bool {
+        let stand_after = self.shared.stand_after.lock();
+        let stand_after = *stand_after.unwrap_or_else(PoisonError::into_inner);
+        stand_after.is_some_and(|at| Instant::now() < at)
+    }
+
     /// Steps down, and lets the other voters stand for election first.
     async fn resign(&self, core: &Core, leadership: LeaderId, reason: &str) {
         tracing::warn!(term = leadership.term, "stepping down: {reason}");
         if !self.candidates(core, None).is_empty() {
-            let until = Instant::now() + self.shared.config.timing.stall_limit();
+            let until = Instant::now() + self.shared.config.timing.lease() * 4;
             let stand_after = self.shared.stand_after.lock();
             *stand_after.unwrap_or_else(PoisonError::into_inner) = Some(until);
         }

@@ -99,9 +99,7 @@ impl Service {
         request: &Request<VoteRequest>,
     ) -> Result<openraft::raft::VoteRequest<TypeConfig>, Status> {
         if !self.handler.votes_allowed() {
-            return Err(Status::unavailable(
-                "this node has just started and doesn't vote yet",
-            ));
+            return Err(Status::unavailable("this node does not vote right now"));
         }
         let rpc = wire::vote_request_from_proto(request.get_ref()).map_err(invalid)?;
         self.caller(request.extensions())?.owns(&rpc.vote)?;

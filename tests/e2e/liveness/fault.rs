@@ -5,7 +5,7 @@ use std::time::Duration;
 use tenure_tests::server_cluster::{Link, Outcome, SOON, until};
 
 use super::check::{Checker, has_problem};
-use crate::{ALL, ensure, others};
+use crate::{ALL, ensure, others, text};
 
 /// The fsync delay of a disk that hangs.
 pub const HANG: Duration = Duration::MAX;
@@ -84,7 +84,21 @@ impl Fault {
                 has_problem(cluster, victim, "disk_stalled").await?;
                 checker.serves(&others(victim), SMALL_BYTES).await?;
             }
-            Self::LargePacketLoss => checker.serves(&others(victim), 100_000).await?,
+            Self::LargePacketLoss => {
+                let term = cluster.members().await?.term;
+                checker.serves(&others(victim), 100_000).await?;
+                // A split vote may cost a term, but the same leader must not win again.
+                let leader_log = checker
+                    .cluster
+                    .node_mut(victim)?
+                    .process()?
+                    .stderr()
+                    .to_owned();
+                let log = std::fs::read_to_string(leader_log).map_err(text)?;
+                let reelected = (term + 1..term + 9)
+                    .any(|term| log.contains(&format!("this node is active term={term}\n")));
+                ensure(!reelected, || "the broken leader was elected again".into())?;
+            }
             Self::Pause => {
                 cluster.node_mut(victim)?.process()?.pause();
                 checker.serves(&others(victim), SMALL_BYTES).await?;

@@ -75,7 +75,7 @@ fn a_single_node_reports_its_hung_disk() {
             slow_hardware: true,
             ..ServerOptions::new(1)?
         };
-        let cluster = start(scenario, options).await?;
+        let mut cluster = start(scenario, options).await?;
         let client = cluster
             .client()?
             .with_retry_window(Duration::ZERO)
@@ -89,7 +89,14 @@ fn a_single_node_reports_its_hung_disk() {
             || text(&error),
         )?;
         has_problem(&cluster, 0, "disk_stalled").await?;
+        // It recovers, and it also becomes active again after a restart on a slow disk.
         cluster.hardware(0)?.set_sync_delay(Duration::ZERO);
+        cluster.wait_writable(SOON).await?;
+        cluster.restart(0).await?;
+        cluster
+            .hardware(0)?
+            .set_sync_delay(Duration::from_millis(250));
+        cluster.unseal(0).await?;
         cluster.wait_writable(SOON).await
     });
 }
