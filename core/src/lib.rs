@@ -10,6 +10,7 @@
 pub mod audit;
 pub mod barrier;
 pub mod cache;
+pub mod cluster_version;
 pub mod dedupe;
 pub mod event;
 pub mod go_time;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
+    cluster_version::ClusterVersion,
     random::Random,
     state::{Op, Store, StoreError, Stored},
 };
@@ -71,9 +72,16 @@ pub enum Change {
 pub struct MemoryStore {
     records: BTreeMap<Bytes, Stored>,
     revision: u64,
+    /// `None`: the current version, as in a new cluster.
+    cluster_version: Option<ClusterVersion>,
 }
 
 impl MemoryStore {
+    /// Sets the cluster version. [`ClusterVersion::V1`] simulates a cluster that is being upgraded.
+    pub fn set_cluster_version(&mut self, version: ClusterVersion) {
+        self.cluster_version = Some(version);
+    }
+
     /// Applies a transaction as apply does: blind, under the next revision.
     pub fn commit(&mut self, ops: Vec<Op>) -> Vec<Change> {
         self.revision += 1;
@@ -157,5 +165,10 @@ impl Store for MemoryStore {
 
     fn revision(&self) -> u64 {
         self.revision
+    }
+
+    fn cluster_version(&self) -> u32 {
+        let version = self.cluster_version.unwrap_or(ClusterVersion::CURRENT);
+        version.get()
     }
 }

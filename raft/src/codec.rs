@@ -16,7 +16,7 @@ use tenure_proto::internal;
 use thiserror::Error;
 
 use crate::{
-    limits::FORMAT,
+    limits::{CLUSTER_VERSION, FORMAT},
     types::{
         Command, Entry, LogId, Member, Membership, NodeId, SnapshotMeta, StoredMembership, Vote,
     },
@@ -47,6 +47,17 @@ pub enum CodecError {
         /// Its format.
         found: u32,
     },
+    /// Written after the cluster version was raised beyond what this build supports.
+    #[error(
+        "{what} requires cluster version {found}, this build supports up to {CLUSTER_VERSION}: \
+         upgrade this node"
+    )]
+    NewerClusterVersion {
+        /// What was decoded.
+        what: &'static str,
+        /// The version that it requires.
+        found: u32,
+    },
     /// A membership that can't be: an empty voter set, or a voter that nobody knows.
     #[error("invalid membership: {0}")]
     InvalidMembership(String),
@@ -64,6 +75,15 @@ pub fn check_format(what: &'static str, found: u32) -> Result<(), CodecError> {
         0 => Err(CodecError::Missing { what }),
         found if found > FORMAT => Err(CodecError::NewerFormat { what, found }),
         _ => Ok(()),
+    }
+}
+
+/// Checks a `format` field that holds a cluster version; 0 is a missing version.
+pub fn check_cluster_version(what: &'static str, found: u32) -> Result<(), CodecError> {
+    match found {
+        0 => Err(CodecError::Missing { what }),
+        1..=CLUSTER_VERSION => Ok(()),
+        _ => Err(CodecError::NewerClusterVersion { what, found }),
     }
 }
 

@@ -1,8 +1,12 @@
 //! Every bound of the replicated store, with its unit in its name.
 
-/// Version of the log entry, command, state and snapshot formats that this build writes.
+/// Version of the peer protocol and of the log entry and snapshot framing that this build writes.
 /// It reads every version up to this one, and stops at a newer one.
 pub const FORMAT: u32 = 1;
+/// The cluster version of every release from before cluster versions were introduced.
+pub const BASELINE_CLUSTER_VERSION: u32 = 1;
+/// The highest cluster version that this build supports.
+pub const CLUSTER_VERSION: u32 = 2;
 /// Most transactions in one log entry.
 pub const ENTRY_TRANSACTIONS_MAX: usize = 256;
 /// Most bytes of transactions in one log entry.

@@ -16,6 +16,8 @@ pub struct Txn {
     pub ops: Vec<Op>,
     /// What is written behind it, under keys that hold the transaction's own revision.
     pub at_revision: Vec<AtRevision>,
+    /// Raises the cluster version in the same entry. A lower version changes nothing.
+    pub raise_cluster_version: Option<u32>,
 }
 
 /// A new record whose key ends with the revision of its transaction, big endian. The sequencer,

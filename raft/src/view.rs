@@ -94,6 +94,11 @@ impl View {
         self.0.applied.restores
     }
 
+    /// Returns the cluster version. It never decreases, not even in a restore.
+    pub fn cluster_version(&self) -> u32 {
+        self.0.applied.cluster_version
+    }
+
     /// Index of the last log entry in it.
     pub fn applied_index(&self) -> u64 {
         self.applied().index

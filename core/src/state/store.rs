@@ -4,6 +4,8 @@ use std::error::Error;
 
 use bytes::Bytes;
 
+use crate::cluster_version::ClusterVersion;
+
 /// A record as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
@@ -42,4 +44,10 @@ pub trait Store: Send + Sync {
 
     /// The revision of this state.
     fn revision(&self) -> u64;
+
+    /// Returns the cluster version of this state. The default, for a store that holds only a few
+    /// rows, is the baseline, which enables nothing.
+    fn cluster_version(&self) -> u32 {
+        ClusterVersion::V1.get()
+    }
 }

@@ -98,6 +98,11 @@ impl<'a> View<'a> {
         self.store.revision()
     }
 
+    /// Returns the cluster version; see [`crate::cluster_version`].
+    pub(crate) fn cluster_version(&self) -> u32 {
+        self.store.cluster_version()
+    }
+
     /// Everything that was read until now.
     pub fn reads(&self) -> Reads {
         self.reads.borrow().clone()

@@ -4,6 +4,7 @@
 use super::{Denial, denial::WAY_BACK};
 use crate::{
     barrier::BarrierError,
+    cluster_version::VersionTooLow,
     policy::Refusal,
     quota::{CountError, Exceeded},
     state::ReadError,
@@ -43,6 +44,9 @@ pub enum TokenError {
     /// The request is right, but not for this token.
     #[error(transparent)]
     FailedPrecondition(#[from] Precondition),
+    /// The request needs a higher cluster version.
+    #[error(transparent)]
+    VersionTooLow(#[from] VersionTooLow),
     /// A quota has no room for what is asked for.
     #[error(transparent)]
     QuotaExceeded(#[from] Exceeded),
@@ -158,7 +162,7 @@ impl TokenError {
             Self::NotFound | Self::RoleNotFound => ErrorKind::NotFound,
             Self::NotGranted(_) | Self::PermissionDenied(_) => ErrorKind::PermissionDenied,
             Self::InvalidArgument { .. } | Self::WrongCredentials => ErrorKind::InvalidArgument,
-            Self::FailedPrecondition(_) => ErrorKind::FailedPrecondition,
+            Self::FailedPrecondition(_) | Self::VersionTooLow(_) => ErrorKind::FailedPrecondition,
             Self::QuotaExceeded(_) => ErrorKind::ResourceExhausted,
             Self::Read(_) | Self::Seal(_) => ErrorKind::Storage,
         }
@@ -193,6 +197,7 @@ impl TokenError {
                 Precondition::TooManyRoles => "TOO_MANY_ROLES",
                 Precondition::LastUse => "LAST_USE",
             },
+            Self::VersionTooLow(_) => VersionTooLow::REASON,
             Self::QuotaExceeded(_) => "QUOTA_EXCEEDED",
             Self::Read(_) | Self::Seal(_) => "STORAGE",
         }

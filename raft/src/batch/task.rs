@@ -15,7 +15,7 @@ use super::{ENTRIES_IN_FLIGHT_MAX, Proposal, Proposed, Refusal, Reply, SubmitErr
 use crate::{
     clock::ClusterClock,
     limits::{
-        ENTRY_BYTES_MAX, ENTRY_TRANSACTIONS_MAX, FORMAT, RESTORE_REVISION_GAP,
+        BASELINE_CLUSTER_VERSION, ENTRY_BYTES_MAX, ENTRY_TRANSACTIONS_MAX, RESTORE_REVISION_GAP,
         TRANSACTION_BYTES_MAX,
     },
     resolver::Resolver,
@@ -97,7 +97,9 @@ impl Task {
         }
         lock(&self.proposed).count(&batch);
         let command = wire::Command {
-            format: FORMAT,
+            format: batch
+                .raise_cluster_version
+                .unwrap_or(BASELINE_CLUSTER_VERSION),
             time_ms: self.clock.now_ms(),
             first_revision: self.next_revision - batch.transactions.len() as u64,
             transactions: batch.transactions,
@@ -166,6 +168,7 @@ impl Task {
         let revision = self.next_revision;
         self.next_revision += 1;
         batch.bytes += txn.size_bytes();
+        batch.raise_cluster_version = batch.raise_cluster_version.max(txn.raise_cluster_version);
         let mut ops = txn.ops;
         // Apply gives the transaction this very revision: its entry says where it begins.
         ops.extend(txn.at_revision.into_iter().map(|row| row.put(revision)));
@@ -191,6 +194,7 @@ pub(super) struct Batch {
     replies: Vec<(Reply, Revision)>,
     pub(super) bytes: usize,
     swap_in: Option<wire::SwapIn>,
+    raise_cluster_version: Option<u32>,
 }
 
 /// What was held back, or the next one of the queue.

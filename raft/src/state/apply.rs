@@ -153,7 +153,7 @@ fn command_of(entry: &Entry) -> io::Result<Option<internal::Command>> {
         return Ok(None);
     };
     let command: internal::Command = codec::decode("command", command.0.clone())?;
-    codec::check_format("command", command.format)?;
+    codec::check_cluster_version("command", command.format)?;
     Ok(Some(command))
 }
 
@@ -195,6 +195,9 @@ impl Plan {
                 }
             }
         }
+        // A command's format is the cluster version that it requires. A binary that does not
+        // support the version stops at this entry, so it never sees what later entries write.
+        self.after.cluster_version = self.after.cluster_version.max(command.format);
         // Cluster time never runs backwards, whatever a leader proposed.
         self.after.time_ms = self.after.time_ms.max(command.time_ms);
         self.after.time_ahead_ms = command.time_ahead_ms;

@@ -17,7 +17,7 @@ use super::{AppliedInfo, StateError, keys};
 use crate::{
     codec::{self, CodecError},
     files,
-    limits::FORMAT,
+    limits::BASELINE_CLUSTER_VERSION,
     rocks,
     types::{LogId, Revision, StoredMembership},
     view::ViewError,
@@ -132,7 +132,7 @@ impl Drop for Generation {
 }
 
 /// How far a state is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AppliedRecord {
     pub log_id: Option<LogId>,
     pub revision: Revision,
@@ -141,6 +141,21 @@ pub(crate) struct AppliedRecord {
     pub restores: u64,
     /// How far cluster time was ahead of the wall clocks, milliseconds.
     pub time_ahead_ms: i64,
+    /// Stored as the record's format, so that an older binary rejects the state and its snapshots.
+    pub cluster_version: u32,
+}
+
+impl Default for AppliedRecord {
+    fn default() -> Self {
+        Self {
+            log_id: None,
+            revision: 0,
+            time_ms: 0,
+            restores: 0,
+            time_ahead_ms: 0,
+            cluster_version: BASELINE_CLUSTER_VERSION,
+        }
+    }
 }
 
 impl AppliedRecord {
@@ -156,7 +171,7 @@ impl AppliedRecord {
 
     pub fn encode(&self) -> Vec<u8> {
         internal::Applied {
-            format: FORMAT,
+            format: self.cluster_version,
             log_id: self.log_id.as_ref().map(codec::log_id_to_proto),
             revision: self.revision,
             time_ms: self.time_ms,
@@ -175,13 +190,14 @@ pub(crate) fn read_applied(
         return Ok(AppliedRecord::default());
     };
     let applied = codec::decode::<internal::Applied>("applied record", bytes.as_slice())?;
-    codec::check_format("applied record", applied.format)?;
+    codec::check_cluster_version("applied record", applied.format)?;
     Ok(AppliedRecord {
         log_id: applied.log_id.as_ref().map(codec::log_id_from_proto),
         revision: applied.revision,
         time_ms: applied.time_ms,
         restores: applied.restores,
         time_ahead_ms: applied.time_ahead_ms,
+        cluster_version: applied.format,
     })
 }
 

@@ -215,7 +215,7 @@ async fn what_apply_can_not_understand_is_an_error_and_changes_nothing() {
     let (state, mut machine, _) = open(dir.path());
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
     let mut newer = command(1, 2, vec![]);
-    newer.format = 2;
+    newer.format = crate::limits::CLUSTER_VERSION + 1;
     let none = internal::Command {
         transactions: vec![internal::Transaction {
             operations: vec![internal::Operation { operation: None }],

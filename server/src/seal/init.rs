@@ -16,6 +16,7 @@ use tenure_core::{
 };
 use tenure_raft::{
     clock::{SystemClock, WallClock},
+    limits::CLUSTER_VERSION,
     node::StartError,
 };
 use tokio::time::{Instant, sleep};
@@ -246,7 +247,8 @@ impl Sealer {
             txn.append(made.txn);
             (view.into_reads(), plan.shown(&made.response.id)?)
         };
-        let txn = transaction(reads, txn, &barrier)?;
+        let mut txn = transaction(reads, txn, &barrier)?;
+        txn.raise_cluster_version = Some(CLUSTER_VERSION);
         self.node.submit(txn, deadline).await?;
         Ok(InitKeys {
             shares: split,

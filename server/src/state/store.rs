@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use tenure_core::{
     barrier::{Barrier, BarrierError},
+    cluster_version::ClusterVersion,
     state::{Op, Reads, Store, StoreError, Stored, Txn},
 };
 use tenure_raft::{
@@ -12,6 +13,9 @@ use tenure_raft::{
 };
 
 use crate::random::SystemRandom;
+
+// `core` and `raft` do not depend on each other, so each declares the version it supports.
+const _: () = assert!(ClusterVersion::CURRENT.get() == tenure_raft::limits::CLUSTER_VERSION);
 
 /// A view of the replicated store, for `core`.
 pub struct StateView(pub View);
@@ -36,6 +40,10 @@ impl Store for StateView {
 
     fn revision(&self) -> u64 {
         self.0.revision()
+    }
+
+    fn cluster_version(&self) -> u32 {
+        self.0.cluster_version()
     }
 }
 
@@ -91,5 +99,6 @@ pub fn transaction(
         },
         ops,
         at_revision,
+        raise_cluster_version: None,
     })
 }

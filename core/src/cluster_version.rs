@@ -1,0 +1,140 @@
+//! The cluster version: which stored layouts and forwarded calls every member understands.
+//!
+//! During a rolling upgrade an older binary may still apply, read and rewrite every record. Code
+//! that would store something the older binary misreads calls [`require`] first. The version never
+//! decreases, so a check does not have to be part of a transaction's read set.
+
+use std::fmt;
+
+use crate::{
+    mount::MountError,
+    refusal::Refusal,
+    state::View,
+    token::{ErrorKind, TokenError},
+};
+
+/// The command that raises the cluster version.
+pub const RAISE_COMMAND: &str = "tenure operator cluster-version raise";
+
+/// A cluster version. `docs/internals/storage-format.md` lists what each one adds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClusterVersion(u32);
+
+impl ClusterVersion {
+    /// The baseline: every release from before cluster versions were introduced.
+    pub const V1: Self = Self(1);
+    /// The first version that an operator has to enable.
+    pub const V2: Self = Self(2);
+    /// The highest version that this build supports. New clusters start at it.
+    pub const CURRENT: Self = Self::V2;
+
+    /// Returns the version as a number.
+    pub const fn get(self) -> u32 {
+        self.0
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A request needs a feature that the cluster version does not allow yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{feature} requires cluster version {required}, but the cluster is at version {current}: \
+     upgrade every node, then run `{RAISE_COMMAND}`"
+)]
+pub struct VersionTooLow {
+    /// The feature, as the subject of a sentence.
+    pub feature: &'static str,
+    /// The version that introduced the feature.
+    pub required: ClusterVersion,
+    /// The version of the cluster.
+    pub current: ClusterVersion,
+}
+
+impl VersionTooLow {
+    /// The error reason that clients receive.
+    pub const REASON: &'static str = "CLUSTER_VERSION_TOO_LOW";
+}
+
+impl From<VersionTooLow> for MountError {
+    fn from(error: VersionTooLow) -> Self {
+        Self::Token(TokenError::from(error))
+    }
+}
+
+impl From<VersionTooLow> for Refusal {
+    fn from(error: VersionTooLow) -> Self {
+        Self::new(ErrorKind::FailedPrecondition, VersionTooLow::REASON, "")
+            .saying(error.to_string())
+    }
+}
+
+/// Returns the cluster version of the state that `view` reads.
+pub fn current(view: &View<'_>) -> ClusterVersion {
+    ClusterVersion(view.cluster_version())
+}
+
+/// Returns whether the cluster is at `version` or later.
+pub fn is_at_least(view: &View<'_>, version: ClusterVersion) -> bool {
+    current(view) >= version
+}
+
+/// Checks that the cluster is at `required` or later. `?` converts the error into a [`Refusal`], a
+/// [`MountError`] or a [`TokenError`].
+///
+/// # Errors
+/// The version has not been raised yet. The message names `feature` and [`RAISE_COMMAND`].
+pub fn require(
+    view: &View<'_>,
+    required: ClusterVersion,
+    feature: &'static str,
+) -> Result<(), VersionTooLow> {
+    let current = current(view);
+    if current >= required {
+        return Ok(());
+    }
+    Err(VersionTooLow {
+        feature,
+        required,
+        current,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        barrier::{Barrier, Keyring},
+        testing::{MemoryStore, TestRandom},
+        types::UnixMillis,
+    };
+
+    #[test]
+    fn a_new_feature_is_rejected_until_the_version_is_raised() {
+        let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
+        let barrier = Barrier::new(&keyring).unwrap();
+        let mut store = MemoryStore::default();
+        let view = View::new(&store, &barrier);
+        assert_eq!(current(&view), ClusterVersion::CURRENT);
+        assert_eq!(require(&view, ClusterVersion::V2, "a feature"), Ok(()));
+
+        store.set_cluster_version(ClusterVersion::V1);
+        let view = View::new(&store, &barrier);
+        assert!(is_at_least(&view, ClusterVersion::V1));
+        assert!(!is_at_least(&view, ClusterVersion::V2));
+        let error = require(&view, ClusterVersion::V2, "a feature").unwrap_err();
+        for refusal in [Refusal::from(error), MountError::from(error).into()] {
+            assert_eq!(refusal.kind, ErrorKind::FailedPrecondition);
+            assert_eq!(refusal.reason, "CLUSTER_VERSION_TOO_LOW");
+            assert_eq!(
+                refusal.message,
+                "a feature requires cluster version 2, but the cluster is at version 1: upgrade \
+                 every node, then run `tenure operator cluster-version raise`"
+            );
+        }
+    }
+}
