@@ -119,12 +119,20 @@ pub use keep_alive::KeepAlive;
 pub use limits::{CONNECT_TIMEOUT_MS, DEADLINE_MS, READ_ATTEMPT_MS, RENEWER_LEASES_MAX};
 pub use policies::CapabilitiesOf;
 pub use relay::{APPLIED_HEADER, REQUEST_ID_HEADER, Relayed, remove_connection_headers};
-pub use renewer::{GivenLife, Renewable, RenewalEvent, Renewer};
+pub use renewer::{GivenLife, Renewable, RenewableKey, RenewalEvent, Renewer};
 pub use seal::InitKeys;
 pub use secret::Secret;
 /// The status codes of gRPC.
 pub use tonic::Code;
 pub use watch::Watch;
+
+/// The former name of [`Renewable`].
+#[deprecated(note = "renamed to `Renewable`")]
+pub type Kept = Renewable;
+
+/// The former name of [`RenewalEvent`].
+#[deprecated(note = "renamed to `RenewalEvent`")]
+pub type News = RenewalEvent;
 
 /// The messages of the contract, with what their fields are made of.
 pub mod proto {

@@ -3,6 +3,7 @@
 
 mod api;
 mod board;
+mod key;
 mod plan;
 mod tasks;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use std::{
 
 use tokio::{sync::watch, task::JoinSet};
 
+pub use self::key::RenewableKey;
 use self::{
     api::Cluster,
     board::{RenewerState, Terms},
@@ -203,9 +205,10 @@ impl Renewer {
         self.board.hasten_leases_of(name);
     }
 
-    /// Keeps something no longer, and with a token its leases: they end by their time.
-    pub fn forget(&self, kept: &Renewable) {
-        self.board.forget(kept);
+    /// Stops renewing a lease, or a token and its leases; they expire at the end of their TTL. Takes
+    /// a [`Renewable`] or a lease ID.
+    pub fn forget(&self, kept: &(impl RenewableKey + ?Sized)) {
+        self.board.forget(&kept.to_renewable());
     }
 
     /// Takes in what was heard otherwise: that something that is kept has ended, and with a token its

@@ -50,10 +50,16 @@ impl TokenId {
 
     /// A new service token id.
     pub fn issue(random: &mut dyn Random) -> Self {
+        Self::issue_with_length(Self::ISSUED_CHARS, random)
+    }
+
+    /// Creates a service token id of `length` characters, but at least [`Self::ISSUED_CHARS`].
+    pub fn issue_with_length(length: usize, random: &mut dyn Random) -> Self {
+        let length = length.max(Self::ISSUED_CHARS);
         // The whole length at once, so that no half-filled buffer is left behind.
-        let mut text = String::with_capacity(SERVICE_PREFIX.len() + TOKEN_ID_RANDOM_CHARS);
+        let mut text = String::with_capacity(length);
         text.push_str(SERVICE_PREFIX);
-        push_base62(random, TOKEN_ID_RANDOM_CHARS, &mut text);
+        push_base62(random, length - SERVICE_PREFIX.len(), &mut text);
         Self(Secret::new(text))
     }
 

@@ -95,6 +95,16 @@ impl From<Full> for Shed {
 }
 
 impl Shed {
+    const ALL: [Self; 7] = [
+        Self::Full,
+        Self::Share,
+        Self::Arriving,
+        Self::Slow,
+        Self::Bytes,
+        Self::Answers,
+        Self::Streams,
+    ];
+
     fn as_str(self) -> &'static str {
         match self {
             Self::Full => "full",
@@ -151,6 +161,10 @@ impl Metrics {
             tls_errors: Family::default(),
             log_lines_dropped: Counter::default(),
         };
+        // A family without series is omitted from the output, so each reason starts at zero.
+        for reason in Shed::ALL.map(Shed::as_str) {
+            drop(metrics.shed.get_or_create(&ReasonLabels { reason }));
+        }
         metrics.register(|registry| {
             registry.register(
                 "requests",

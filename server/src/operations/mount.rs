@@ -344,6 +344,11 @@ fn info(info: MountInfo) -> v1::MountInfo {
         Kind::Auth => token_type(mount.token_type).into(),
         Kind::Secrets => v1::RoleTokenType::Unspecified.into(),
     };
+    let mut options = mount.options;
+    let default_version = mount.backend == "kv" && !options.contains_key("version");
+    if default_version {
+        options.insert("version".to_owned(), "1".to_owned());
+    }
     v1::MountInfo {
         path: format!("{}/", mount.path.as_str()),
         r#type: mount.backend,
@@ -360,7 +365,8 @@ fn info(info: MountInfo) -> v1::MountInfo {
             max_lease_ttl: Some(duration(effective.max_ttl())),
             token_type,
         }),
-        options: mount.options.into_iter().collect(),
+        options: options.into_iter().collect(),
+        default_version,
         moved_from: mount
             .moved_from
             .map_or_else(String::new, |path| format!("{}/", path.as_str())),

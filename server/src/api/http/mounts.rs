@@ -272,13 +272,20 @@ pub(super) fn both(value: Value) -> Reply {
     }
 }
 
+/// Returns the options without kv's default version, as Vault does: Terraform would report a
+/// default as drift.
+fn configured_options(mount: &v1::MountInfo) -> Option<Value> {
+    let mut options = mount.options.clone();
+    if mount.default_version {
+        options.remove("version");
+    }
+    (!options.is_empty()).then(|| json!(options))
+}
+
 /// A mount in the words of Vault and OpenBao, who write 0 where a mount leaves a lifetime to the system.
 fn shown(found: v1::MountInfo) -> Value {
     let config = found.config.unwrap_or_default();
-    let options = match found.options.is_empty() {
-        true => Value::Null,
-        false => json!(found.options),
-    };
+    let options = configured_options(&found);
     let mut lifetimes = json!({
         "default_lease_ttl": seconds(config.default_lease_ttl.as_ref()),
         "force_no_cache": false,
@@ -342,8 +349,8 @@ fn tuning(found: &v1::MountInfo) -> Value {
     for (name, keys) in shown_audit_keys(found) {
         tuning[name] = keys;
     }
-    if !found.options.is_empty() {
-        tuning["options"] = json!(found.options);
+    if let Some(options) = configured_options(found) {
+        tuning["options"] = options;
     }
     tuning
 }

@@ -37,6 +37,9 @@ pub(super) struct Attempt {
     cover: Cover,
 }
 
+/// Length of the one-time passwords that the CLI of the first release generates.
+const LEGACY_OTP_CHARS: usize = 32;
+
 /// What hides the token.
 #[derive(Clone)]
 enum Cover {
@@ -49,6 +52,14 @@ impl Cover {
         match self {
             Self::Otp(_) => String::new(),
             Self::Pgp(key) => key.fingerprint().to_owned(),
+        }
+    }
+
+    /// Creates the token id. Clients decode it only if it is as long as the one-time password.
+    fn issue_token(&self) -> TokenId {
+        match self {
+            Self::Otp(otp) => TokenId::issue_with_length(otp.expose().len(), &mut SystemRandom),
+            Self::Pgp(_) => TokenId::issue(&mut SystemRandom),
         }
     }
 
@@ -113,7 +124,7 @@ fn otp_of(given: Secret<String>) -> Result<(Secret<String>, Option<Secret<String
         let otp = Secret::new(text);
         return Ok((otp.clone(), Some(otp)));
     }
-    if given.expose().len() != length || !given.expose().is_ascii() {
+    if ![length, LEGACY_OTP_CHARS].contains(&given.expose().len()) || !given.expose().is_ascii() {
         let message = format!("otp: it must have {length} ASCII characters, as a token has");
         return Err(Error::invalid_argument(message));
     }
@@ -271,7 +282,8 @@ impl Attempts {
         let committed = self.state.commit(deadline, |pinned, view, keys| {
             Quorum::prove(view, given)?;
             let context = pinned.context(view, keys, &bounds, &(), None);
-            let mut plan = token::create_root(context, None, &mut SystemRandom)?;
+            let mut plan =
+                token::create_root(context, Some(cover.issue_token()), &mut SystemRandom)?;
             quota::settle(view, &mut plan.txn, &mut SystemRandom)?;
             let encoded = cover.encode(&plan.response.id)?;
             made = Some((plan.response, encoded));
@@ -343,5 +355,18 @@ mod tests {
         let bytes = STANDARD_NO_PAD.decode(encoded.expose()).unwrap();
         let decoded = bytes.iter().zip(otp.expose().bytes()).map(|(a, b)| a ^ b);
         assert_eq!(decoded.collect::<Vec<_>>(), token.expose().as_bytes());
+    }
+
+    #[test]
+    fn the_token_is_as_long_as_the_one_time_password_of_either_release() {
+        let cover =
+            |length| otp_of(Secret::new("x".repeat(length))).map(|(otp, _)| Cover::Otp(otp));
+        for length in [TokenId::ISSUED_CHARS, LEGACY_OTP_CHARS] {
+            let token = cover(length).unwrap().issue_token();
+            assert_eq!(token.expose().len(), length);
+        }
+        for length in [27, 29, 33] {
+            assert!(cover(length).is_err());
+        }
     }
 }
