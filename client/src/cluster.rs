@@ -49,6 +49,13 @@ impl Client {
         }
     }
 
+    /// Raises the cluster version to the highest one that the active node supports. Every member
+    /// must be reachable and support it. Older releases refuse to start afterwards.
+    pub async fn raise_cluster_version(&self) -> Result<v1::RaiseClusterVersionResponse, Error> {
+        let request = v1::RaiseClusterVersionRequest {};
+        self.ask(Effect::Once, request).await
+    }
+
     /// Mints a join token. Without `ttl`, for the server's default time.
     pub async fn create_join_token(&self, ttl: Option<Duration>) -> Result<JoinToken, Error> {
         let request = v1::CreateJoinTokenRequest {

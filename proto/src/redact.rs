@@ -87,7 +87,7 @@ redacted_debug! {
     );
     ForwardResponse: (body, wrap_info) ();
     JoinRequest: (proof) (
-        format, name, peer_address, api_address, forwarded_public_key
+        format, name, peer_address, api_address, forwarded_public_key, supported_cluster_version
     );
     ChallengeProof: (answer) (challenge);
 }

@@ -29,7 +29,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     files,
-    limits::FORMAT,
+    limits::{BASELINE_CLUSTER_VERSION, CLUSTER_VERSION},
     tls::{self, PeerTlsOptions},
     types::NodeId,
 };
@@ -62,9 +62,10 @@ pub enum IdentityError {
     /// The certificate and key that the operator configured don't work.
     #[error("the configured peer certificate or key can't be used: {0}")]
     Configured(String),
-    /// A newer version of Tenure wrote the identity.
+    /// The cluster version was raised beyond what this build supports.
     #[error(
-        "{path} has format {found}, this build reads up to {FORMAT}: upgrade this node",
+        "{path} requires cluster version {found}, this build supports up to {CLUSTER_VERSION}: \
+         upgrade this node",
         path = path.display()
     )]
     NewerFormat {
@@ -202,7 +203,7 @@ impl NodeIdentity {
         };
         let identity =
             Identity::decode(bytes.as_slice()).map_err(|e| IdentityError::damaged(&path, e))?;
-        if identity.format > FORMAT {
+        if identity.format > CLUSTER_VERSION {
             return Err(IdentityError::NewerFormat {
                 path,
                 found: identity.format,
@@ -223,11 +224,11 @@ impl NodeIdentity {
         }))
     }
 
-    /// Writes the identity durably: after a crash the folder holds the old one or this one.
+    /// Writes the identity of a node that has no data yet, atomically and durably.
     pub fn save(&self, data_dir: &Path) -> Result<(), IdentityError> {
         files::create_private_dir(data_dir).map_err(|e| IdentityError::io(data_dir, e))?;
         let bytes = Identity {
-            format: FORMAT,
+            format: BASELINE_CLUSTER_VERSION,
             cluster_id: Bytes::copy_from_slice(&self.cluster_id),
             node_id: self.node_id,
             name: self.name.clone(),
@@ -235,6 +236,22 @@ impl NodeIdentity {
         .encode_to_vec();
         write_atomically(data_dir, IDENTITY_FILE, &bytes)
     }
+}
+
+/// Durably records in the identity file that `data_dir` holds data of this cluster version, so that
+/// an older binary refuses to start. Call it before such data is written. Never lowers the version.
+pub(crate) fn require_cluster_version(data_dir: &Path, version: u32) -> Result<(), IdentityError> {
+    let path = data_dir.join(IDENTITY_FILE);
+    let Some(bytes) = read_optional(&path)? else {
+        return Ok(());
+    };
+    let mut identity =
+        Identity::decode(bytes.as_slice()).map_err(|e| IdentityError::damaged(&path, e))?;
+    if identity.format >= version {
+        return Ok(());
+    }
+    identity.format = version;
+    write_atomically(data_dir, IDENTITY_FILE, &identity.encode_to_vec())
 }
 
 fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, IdentityError> {
@@ -411,7 +428,7 @@ mod tests {
             Err(IdentityError::Damaged { .. })
         ));
         let newer = Identity {
-            format: FORMAT + 1,
+            format: CLUSTER_VERSION + 1,
             ..Default::default()
         };
         fs::write(&path, newer.encode_to_vec()).unwrap();

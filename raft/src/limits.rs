@@ -7,6 +7,8 @@ pub const FORMAT: u32 = 1;
 pub const BASELINE_CLUSTER_VERSION: u32 = 1;
 /// The highest cluster version that this build supports.
 pub const CLUSTER_VERSION: u32 = 2;
+/// How long a raise of the cluster version waits for the members' status, before and after its commit.
+pub const RAISE_MEMBER_WAIT_MS: u64 = 3_000;
 /// Most transactions in one log entry.
 pub const ENTRY_TRANSACTIONS_MAX: usize = 256;
 /// Most bytes of transactions in one log entry.
@@ -92,8 +94,6 @@ pub const SNAPSHOT_FILES_MAX: u64 = 1 << 20;
 
 // ------------------------------------------------------------------------- backups
 
-/// Version of the file of a backup that this build writes, and the newest that it reads.
-pub const BACKUP_FORMAT: u32 = 1;
 /// A frame of a backup takes no further record from so many bytes on.
 pub const BACKUP_FRAME_BYTES: usize = 64 << 10;
 /// Most bytes of the payload of one frame: the largest record fits, with its overhead.

@@ -6,6 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use tenure_core::{
     barrier::BarrierError,
+    cluster_version::{RAISE_COMMAND, VersionTooLow},
     dedupe::DedupeError,
     lease::LeaseError,
     mount::MountError,
@@ -411,6 +412,10 @@ impl From<RestoreError> for Error {
             RestoreError::NotActive => return Self::no_active_node(),
             RestoreError::Format(error) => return error.into(),
             RestoreError::Submit(error) => return error.into(),
+            RestoreError::ClusterVersionTooLow { .. } => {
+                let message = format!("{error}: upgrade every node, then run `{RAISE_COMMAND}`");
+                return Self::new(Code::FailedPrecondition, VersionTooLow::REASON, message);
+            }
             RestoreError::Busy => (Code::Aborted, "RESTORE_UNDER_WAY"),
             RestoreError::TooLarge => (Code::InvalidArgument, "TOO_LARGE"),
             RestoreError::DiskFull { .. } => (Code::FailedPrecondition, "DISK_FULL"),

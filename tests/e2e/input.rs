@@ -15,7 +15,7 @@ const TOKENS: &str = "/tenure.v1.TokenService/";
 /// Methods that change or end the node itself when they are carried out; their empty message
 /// is a good one.
 /// (An open node takes any share, and does nothing.)
-const WITHOUT_INPUT: [&str; 42] = [
+const WITHOUT_INPUT: [&str; 43] = [
     "ListAuditDevices",
     "ReadAuditedHeaders",
     "ListLockedUsers",
@@ -44,6 +44,7 @@ const WITHOUT_INPUT: [&str; 42] = [
     "GetClusterStatus",
     "CreateJoinToken",
     "StepDown",
+    "RaiseClusterVersion",
     "Rotate",
     "GetKeyStatus",
     "GetRotationConfig",

@@ -327,7 +327,7 @@ async fn strange_calls(
         peer_address: "127.0.0.1:1".into(),
         api_address: "http://127.0.0.1:2".into(),
         proof: Some(wire::join_request::Proof::JoinToken(vec![7; 32].into())),
-        forwarded_public_key: Default::default(),
+        ..Default::default()
     };
     let passed_on = wire::JoinRequest {
         forwarded_public_key: key.public_key(),

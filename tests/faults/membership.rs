@@ -356,7 +356,7 @@ async fn strange_calls(
         peer_address: "127.0.0.1:1".into(),
         api_address: "http://127.0.0.1:2".into(),
         proof: Some(Proof::JoinToken(vec![7; 32].into())),
-        forwarded_public_key: bytes::Bytes::new(),
+        ..Default::default()
     };
     let passed_on = wire::JoinRequest {
         forwarded_public_key: key.public_key(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 use tenure_client::proto::{HaStatus, Problem, SealStatus};
+use tenure_core::cluster_version::RAISE_COMMAND;
 
 use super::{CommonArgs, Context};
 use crate::{
@@ -63,6 +64,10 @@ pub(crate) struct StatusBody {
     raft_committed_index: u64,
     raft_applied_index: u64,
     expiration_held: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster_version: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pending_cluster_version: Option<u32>,
     #[serde(skip_serializing_if = "String::is_empty")]
     join_error: String,
     no_quorum: bool,
@@ -101,6 +106,8 @@ pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Fai
         raft_committed_index: ha.committed_index,
         raft_applied_index: ha.applied_index,
         expiration_held: ha.expiration_held,
+        cluster_version: Some(ha.cluster_version).filter(|version| *version != 0),
+        pending_cluster_version: Some(ha.pending_cluster_version).filter(|version| *version != 0),
         join_error: status.join_error.clone(),
         no_quorum: ha.no_quorum,
         removed_from_cluster: ha.removed,
@@ -171,6 +178,14 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
     if status.initialized {
         rows.push(("Raft Committed Index", ha.committed_index.to_string()));
         rows.push(("Raft Applied Index", ha.applied_index.to_string()));
+    }
+    match (ha.cluster_version, ha.pending_cluster_version) {
+        (0, _) => {}
+        (version, 0) => rows.push(("Cluster Version", version.to_string())),
+        (version, pending) => {
+            let text = format!("{version} (raise to {pending} is pending: {RAISE_COMMAND})");
+            rows.push(("Cluster Version", text));
+        }
     }
     if ha.expiration_held {
         let held = "held after a restore: tenure operator expiration resume";

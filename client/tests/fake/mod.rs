@@ -285,6 +285,8 @@ impl Fake {
                 expiration_held: false,
                 no_quorum: false,
                 removed: false,
+                cluster_version: 2,
+                pending_cluster_version: 0,
             }),
         }
     }
@@ -736,6 +738,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
                 applied_index: 41,
                 clock_skew: None,
                 version: "0.1.0".into(),
+                supported_cluster_version: 2,
             }),
         };
         Ok(Response::new(v1::GetClusterStatusResponse {
@@ -743,6 +746,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
             cluster_name: "fake".into(),
             members: vec![member(1, true), member(2, false)],
             term: 3,
+            cluster_version: 2,
             without_quorum: false,
             committed_index: 42,
             cluster_time: None,
@@ -804,6 +808,15 @@ impl v1::cluster_service_server::ClusterService for Fake {
             }],
             next_page_token: next.into(),
         }))
+    }
+
+    async fn raise_cluster_version(
+        &self,
+        request: Request<v1::RaiseClusterVersionRequest>,
+    ) -> Result<Response<v1::RaiseClusterVersionResponse>, Status> {
+        self.enter("raise_cluster_version").await?;
+        self.caller(&request)?;
+        Ok(Response::new(v1::RaiseClusterVersionResponse::default()))
     }
 
     async fn get_metrics(

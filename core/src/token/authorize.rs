@@ -152,6 +152,10 @@ pub enum Administer {
     ShowWatch,
     /// See the versions that have run the cluster.
     ListVersions,
+    /// Read the cluster version.
+    ShowClusterVersion,
+    /// Raise the cluster version.
+    RaiseClusterVersion,
     /// See the metrics of a node.
     ShowMetrics,
     /// Mint a token with which a node may join.
@@ -294,6 +298,10 @@ impl Action for Administer {
                 RequiredAccess::new(Operation::Read, "sys/storage/raft/autopilot/configuration")
             }
             Self::ListVersions => RequiredAccess::new(Operation::List, "sys/version-history"),
+            Self::ShowClusterVersion => RequiredAccess::new(Operation::Read, "sys/cluster-version"),
+            Self::RaiseClusterVersion => {
+                RequiredAccess::new(Operation::Update, "sys/cluster-version/raise").root_protected()
+            }
             Self::ShowMetrics => RequiredAccess::new(Operation::Read, "sys/metrics"),
             Self::MintJoinToken => {
                 RequiredAccess::new(Operation::Update, "sys/storage/raft/join-token")

@@ -10,12 +10,12 @@ use thiserror::Error;
 
 use crate::{
     codec::{CodecError, decode},
-    limits::{BACKUP_FORMAT, BACKUP_FRAME_BYTES_MAX},
+    limits::{BACKUP_FRAME_BYTES_MAX, CLUSTER_VERSION},
 };
 
 /// A file begins with this.
 const MAGIC: &[u8; 8] = b"TENUREBK";
-/// Magic and version.
+/// Magic and cluster version.
 const PREAMBLE_BYTES: usize = MAGIC.len() + 4;
 /// Kind, length, checksum.
 const FRAME_HEADER_BYTES: usize = 1 + 4 + 4;
@@ -34,10 +34,11 @@ pub enum FormatError {
     NotOne,
     /// Written by a newer version.
     #[error(
-        "the snapshot has format {found}, this build reads up to {BACKUP_FORMAT}: use a newer one"
+        "the snapshot has cluster version {found}, this build supports up to {CLUSTER_VERSION}: \
+         use a newer release"
     )]
     Newer {
-        /// Its format.
+        /// Its cluster version.
         found: u32,
     },
     /// It ends before its end.
@@ -65,9 +66,9 @@ pub(super) struct Encoder {
 
 impl Encoder {
     /// Begins a file: its first bytes.
-    pub fn begin(header: &BackupHeader) -> (Self, Bytes) {
+    pub fn begin(cluster_version: u32, header: &BackupHeader) -> (Self, Bytes) {
         let mut bytes = MAGIC.to_vec();
-        bytes.put_u32(BACKUP_FORMAT);
+        bytes.put_u32(cluster_version);
         put_frame(&mut bytes, KIND_HEADER, header);
         let mut encoder = Self {
             digest: Context::new(&SHA256),
@@ -138,6 +139,8 @@ pub struct Summary {
     pub time_ms: u64,
     /// Version of the program that made it.
     pub version: String,
+    /// Cluster version of the state in it.
+    pub cluster_version: u32,
     /// Its records.
     pub records: u64,
     /// Its bytes.
@@ -150,7 +153,8 @@ pub struct Summary {
 pub struct Decoder {
     buffer: BytesMut,
     digest: Context,
-    begun: bool,
+    /// 0 until the preamble is read.
+    cluster_version: u32,
     header: Option<BackupHeader>,
     last_key: Bytes,
     records: u64,
@@ -163,7 +167,7 @@ impl Default for Decoder {
         Self {
             buffer: BytesMut::new(),
             digest: Context::new(&SHA256),
-            begun: false,
+            cluster_version: 0,
             header: None,
             last_key: Bytes::new(),
             records: 0,
@@ -188,7 +192,7 @@ impl Decoder {
         if self.ended.is_some() && !self.buffer.is_empty() {
             return Err(FormatError::Malformed("more comes after its end"));
         }
-        if !self.begun && !self.preamble()? {
+        if self.cluster_version == 0 && !self.preamble()? {
             return Ok(None);
         }
         let Some((head, rest)) = self.buffer.split_first_chunk::<FRAME_HEADER_BYTES>() else {
@@ -243,11 +247,10 @@ impl Decoder {
         self.digest.update(&preamble);
         let mut version = &preamble[MAGIC.len()..];
         match version.get_u32() {
-            BACKUP_FORMAT => {}
+            found @ 1..=CLUSTER_VERSION => self.cluster_version = found,
             0 => return Err(FormatError::NotOne),
             found => return Err(FormatError::Newer { found }),
         }
-        self.begun = true;
         Ok(true)
     }
 
@@ -298,6 +301,7 @@ impl Decoder {
             revision: header.revision,
             time_ms: header.time_ms,
             version: header.version,
+            cluster_version: self.cluster_version,
             records: self.records,
             bytes: self.bytes,
             sha256,

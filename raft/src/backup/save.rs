@@ -102,7 +102,7 @@ fn send_all(
         time_ms: view.time_ms(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let (mut encoder, first) = Encoder::begin(&header);
+    let (mut encoder, first) = Encoder::begin(view.cluster_version(), &header);
     send(first)?;
     let (mut records, mut bytes) = (Vec::new(), 0);
     view.each(&[RECORDS_TAG], &[RECORDS_TAG + 1], |key, record| {

@@ -6,7 +6,7 @@ use tenure_proto::internal::{BackupHeader, BackupRecord};
 
 use super::format::Encoder;
 use super::*;
-use crate::limits::BACKUP_FORMAT;
+use crate::limits::CLUSTER_VERSION;
 
 fn record(n: u64) -> BackupRecord {
     BackupRecord {
@@ -29,7 +29,7 @@ fn header() -> BackupHeader {
 /// The frames of a file of so many records, some to each.
 fn frames(count: u64, each: usize) -> Vec<Bytes> {
     let records: Vec<_> = (1..=count).map(record).collect();
-    let (mut encoder, first) = Encoder::begin(&header());
+    let (mut encoder, first) = Encoder::begin(1, &header());
     let mut frames = vec![first];
     frames.extend(
         records
@@ -57,7 +57,7 @@ fn read(bytes: &[u8], cut: usize) -> Result<(Vec<BackupRecord>, Summary), Format
 /// Released versions wrote exactly these bytes.
 #[test]
 fn the_bytes_are_frozen() {
-    let (mut encoder, first) = Encoder::begin(&header());
+    let (mut encoder, first) = Encoder::begin(1, &header());
     let records = encoder.records(vec![record(3)]);
     let file = [first, records, encoder.end()].concat();
     let hex: String = file.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -140,8 +140,8 @@ fn other_files_and_newer_ones_are_told_apart() {
         assert_eq!(refused, wanted);
     }
     let mut newer = file.clone();
-    newer[11] += 1;
-    let found = BACKUP_FORMAT + 1;
+    let found = CLUSTER_VERSION + 1;
+    newer[8..12].copy_from_slice(&found.to_be_bytes());
     assert_eq!(read(&newer, 9).unwrap_err(), FormatError::Newer { found });
     let mut none = file;
     none[11] = 0;
@@ -170,13 +170,13 @@ fn records_out_of_order_or_out_of_place_are_refused() {
         vec![later(901, 1)],
         vec![later(5, 6)],
     ] {
-        let (mut encoder, first) = Encoder::begin(&header());
+        let (mut encoder, first) = Encoder::begin(1, &header());
         let frame = encoder.records(records);
         let refused = read(&[first, frame, encoder.end()].concat(), 64);
         assert!(matches!(refused, Err(FormatError::Malformed(_))));
     }
     // An announced length alone costs nothing and is refused.
-    let (_, first) = Encoder::begin(&header());
+    let (_, first) = Encoder::begin(1, &header());
     let huge = [first.as_ref(), &[2, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0]].concat();
     assert!(matches!(read(&huge, 99), Err(FormatError::Malformed(_))));
 }

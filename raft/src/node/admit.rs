@@ -13,6 +13,7 @@ use wire::{join_request::Proof, join_service_client::JoinServiceClient};
 
 use super::{
     Core, Node,
+    cluster_version::check_joining_node,
     join::{EXCHANGE_WAIT, membership_bytes, within},
     join_token::token_key,
 };
@@ -79,9 +80,12 @@ impl Node {
             }
             None => return Err(Status::invalid_argument("no proof was given")),
         };
+        check_joining_node(core, &request)?;
         self.check_name(core, &member).await?;
         let id = self.allocate(&member, token).await?;
         let _alone = self.shared.membership.lock().await;
+        // The version may have been raised while this call waited for the lock.
+        check_joining_node(core, &request)?;
         // As it says now: the same node may have asked before, at another address.
         let change = ChangeMembers::SetNodes(BTreeMap::from([(id, member.clone())]));
         core.raft
@@ -326,6 +330,8 @@ mod tests {
             api_address: "http://127.0.0.1:4".to_owned(),
             proof: Some(Proof::JoinToken(Bytes::copy_from_slice(secret))),
             forwarded_public_key: Bytes::new(),
+            // As in a release without cluster versions.
+            supported_cluster_version: 0,
         };
         let joined = node.admit(key.into(), None, request).await;
         joined
@@ -349,6 +355,34 @@ mod tests {
         assert_eq!(join(&node, "other", "b", secret).await, Ok(2));
         let refused = join(&node, "third", "c", secret).await;
         assert_eq!(refused, Err(Code::PermissionDenied));
+        node.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn an_older_binary_cannot_join_after_the_cluster_version_is_raised() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = alone(dir.path()).await;
+        let raised = node.raise_cluster_version(Instant::now() + SOON).await;
+        assert_eq!(raised.unwrap().previous, 1);
+        let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
+        let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
+        let refused = join(&node, "old", "a", secret.as_slice()).await;
+        assert_eq!(refused, Err(Code::FailedPrecondition));
+        assert_eq!(node.status().unwrap().members.len(), 1);
+        node.shutdown().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn an_unreachable_learner_blocks_the_raise() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = alone(dir.path()).await;
+        let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
+        let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
+        assert_eq!(join(&node, "old", "a", secret.as_slice()).await, Ok(2));
+        let raised = node.raise_cluster_version(Instant::now() + SOON).await;
+        let error = raised.unwrap_err().to_string();
+        assert!(error.contains("old is unreachable"), "{error}");
+        assert_eq!(node.view().unwrap().cluster_version(), 1);
         node.shutdown().await;
     }
 }

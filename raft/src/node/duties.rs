@@ -201,6 +201,7 @@ impl Node {
             applied_index: answer.applied_index,
             last_log_index: answer.last_log_index,
             version: answer.version,
+            supported_cluster_version: answer.supported_cluster_version,
             disk_free: answer.disk_free_bytes,
             leads: answer.leads,
             peer_address: answer.peer_address,

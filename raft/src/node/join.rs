@@ -16,7 +16,7 @@ use super::{Node, StartError, join_token::JoinToken};
 use crate::{
     codec, files,
     identity::NodeIdentity,
-    limits::FORMAT,
+    limits::{CLUSTER_VERSION, FORMAT},
     peer_server::async_trait,
     peers::JoinPin,
     types::{Member, NodeId},
@@ -246,6 +246,7 @@ impl Node {
             api_address: member.api_address,
             proof: Some(proof),
             forwarded_public_key: Bytes::new(),
+            supported_cluster_version: CLUSTER_VERSION,
         };
         let joined = client.join(within(request)).await.map_err(refused)?;
         let joined = joined.into_inner();

@@ -8,6 +8,7 @@
 mod active;
 mod addresses;
 mod admit;
+mod cluster_version;
 mod duties;
 mod hand_over;
 mod join;
@@ -38,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::join::FIRST_MEMBERS_FILE;
 pub use self::{
     active::ActivateError,
+    cluster_version::{RaiseError, RaisedVersion},
     duties::RemoveError,
     hand_over::HandOverError,
     join::{ChallengeSolver, JoinCredential, JoinError, JoinGate, TokensOnly},

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::Node;
 use crate::{
-    limits::FORMAT,
+    limits::{CLUSTER_VERSION, FORMAT},
     peer_server::{PeerHandler, async_trait},
     reads::{Confirm, Consistency},
     state::StateMachine,
@@ -79,6 +79,8 @@ impl PeerHandler for Node {
             applied_index,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             format: FORMAT,
+            supported_cluster_version: CLUSTER_VERSION,
+            cluster_version: self.core().map_or(0, |core| core.state.cluster_version()),
             // The peer port fills these two in.
             membership: None,
             disk_free_bytes: self.disk().map(|disk| disk.free),

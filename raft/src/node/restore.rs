@@ -45,6 +45,14 @@ pub enum RestoreError {
     /// The pieces are no whole file.
     #[error(transparent)]
     Format(#[from] FormatError),
+    /// Members may not support the layouts in it.
+    #[error("the snapshot has cluster version {snapshot}, but the cluster is at version {cluster}")]
+    ClusterVersionTooLow {
+        /// Cluster version of the snapshot.
+        snapshot: u32,
+        /// Version of this cluster.
+        cluster: u32,
+    },
     /// It is larger than any that is taken.
     #[error("the snapshot has more than {RESTORE_BYTES_MAX} bytes")]
     TooLarge,
@@ -234,7 +242,7 @@ impl Restore {
     /// `look` is shown each part of the file.
     ///
     /// # Errors
-    /// It is no whole file, or was cleared by another active node.
+    /// The file is incomplete, has a higher cluster version, or was cleared by another active node.
     pub async fn verify(
         &mut self,
         mut look: impl FnMut(&Part) + Send + 'static,
@@ -254,7 +262,11 @@ impl Restore {
                 look(&part);
                 Ok(())
             })?;
-            Ok::<_, RestoreError>(Verified {
+            let (snapshot, cluster) = (summary.cluster_version, view.cluster_version());
+            if snapshot > cluster {
+                return Err(RestoreError::ClusterVersionTooLow { snapshot, cluster });
+            }
+            Ok(Verified {
                 summary,
                 read_revision: view.revision(),
             })

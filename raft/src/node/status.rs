@@ -8,9 +8,10 @@ use std::{
 
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::{Core, Node, Quorum, duties::POLL_EVERY};
+use super::{Core, Node, Quorum, cluster_version::announced, duties::POLL_EVERY};
 use crate::batch::{self, ProposedCounts};
 use crate::files;
+use crate::limits::CLUSTER_VERSION;
 use crate::types::{Member, NodeId, Revision};
 
 /// The file system of the data folder.
@@ -33,6 +34,8 @@ pub(crate) struct PeerSample {
     pub applied_index: u64,
     pub last_log_index: u64,
     pub version: String,
+    /// As it was sent: 0 from a release without cluster versions.
+    pub supported_cluster_version: u32,
     /// Bytes that are free on its disk, if it says so.
     pub disk_free: Option<u64>,
     /// Where it listens, as it says; empty if it doesn't.
@@ -59,6 +62,8 @@ pub struct MemberStatus {
     pub applied_index: Option<u64>,
     /// Its version, when it answered lately.
     pub version: Option<String>,
+    /// The highest cluster version that it supports, if it responded recently.
+    pub supported_cluster_version: Option<u32>,
 }
 
 /// A node's view of itself and its cluster.
@@ -86,6 +91,8 @@ pub struct NodeStatus {
     pub log_bytes: u64,
     /// Index covered by the last snapshot.
     pub snapshot_index: Option<u64>,
+    /// The cluster version that this node has applied.
+    pub cluster_version: u32,
     /// Revision of the state.
     pub revision: Revision,
     /// Cluster time, milliseconds since the epoch.
@@ -137,6 +144,13 @@ impl Node {
                     } else {
                         sample.as_ref().map(|sample| sample.applied_index)
                     },
+                    supported_cluster_version: if own {
+                        Some(CLUSTER_VERSION)
+                    } else {
+                        sample
+                            .as_ref()
+                            .map(|sample| announced(sample.supported_cluster_version))
+                    },
                     version: if own {
                         Some(env!("CARGO_PKG_VERSION").to_owned())
                     } else {
@@ -160,6 +174,7 @@ impl Node {
             applied_index: applied.index,
             log_bytes: core.log.bytes_since_purge(),
             snapshot_index: metrics.snapshot.map(|id| id.index()),
+            cluster_version: core.state.cluster_version(),
             revision: applied.revision,
             cluster_time_ms: core.clock.now_ms(),
             clock_skew_ms: core.clock.skew_ms(),

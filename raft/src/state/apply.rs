@@ -10,7 +10,7 @@ use tenure_proto::internal;
 
 use super::{AppliedBatch, AppliedRecord, Change, Inner, StateError, keys, swap};
 use crate::{
-    codec, rocks,
+    codec, identity, rocks,
     types::{Entry, LogId, Revision, StoredMembership},
     view::{self, View},
 };
@@ -37,6 +37,14 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
     while !rest.is_empty() {
         let before = *inner.current.load().applied_record();
         let (group, swap_in) = plan(&before, rest)?;
+        let version = group.after.cluster_version;
+        if version > before.cluster_version {
+            let dir = inner.dirs.data.clone();
+            tokio::task::spawn_blocking(move || identity::require_cluster_version(&dir, version))
+                .await
+                .map_err(io::Error::other)?
+                .map_err(io::Error::other)?;
+        }
         let done = group.effects.len();
         match swap_in {
             Some(swap_in) => restore(inner, group, swap_in).await?,

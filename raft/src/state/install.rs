@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 
 use super::{Generation, Inner, State, StateError, generation, open};
 use crate::{
-    files,
+    files, identity,
     snapshot::{self, SnapshotDir},
     types::SnapshotMeta,
     view::View,
@@ -21,6 +21,8 @@ pub(super) fn install(
     let number = old.number() + 1;
     let dir = inner.dirs.state.join(open::generation_name(number));
     let installed = prepare(inner, meta, &snapshot, &dir, number).and_then(|new| {
+        identity::require_cluster_version(&inner.dirs.data, new.0.cluster_version())
+            .map_err(std::io::Error::other)?;
         // Before the swap: a start that finds the new state with an older snapshot has a
         // log that must begin behind any snapshot there is, and openraft refuses to run. One
         // that finds the older state with this snapshot installs it.

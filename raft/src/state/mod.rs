@@ -175,6 +175,7 @@ pub enum Change {
 
 /// The folders of the state.
 pub(crate) struct Dirs {
+    pub data: PathBuf,
     pub state: PathBuf,
     pub snapshots: PathBuf,
     pub incoming: PathBuf,
@@ -250,6 +251,11 @@ impl State {
     /// Returns the last log entry that this node's snapshot covers.
     pub fn snapshot_log_id(&self) -> Option<LogId> {
         self.inner.snapshot().as_ref()?.meta().last_log_id
+    }
+
+    /// Returns the cluster version. Unlike a view, it is available during a snapshot install.
+    pub fn cluster_version(&self) -> u32 {
+        self.inner.current.load().cluster_version()
     }
 
     /// The cluster that the state belongs to.

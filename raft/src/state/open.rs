@@ -26,6 +26,7 @@ impl State {
         observer: Arc<dyn ApplyObserver>,
     ) -> Result<Self, StateError> {
         let dirs = Dirs {
+            data: data_dir.to_owned(),
             state: data_dir.join("state"),
             snapshots: data_dir.join(snapshot::SNAPSHOTS_DIR),
             incoming: data_dir.join(snapshot::INCOMING_DIR),

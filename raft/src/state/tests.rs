@@ -23,6 +23,7 @@ use crate::{
     types::{Command, Entry, LogId},
 };
 
+mod cluster_version;
 mod swap;
 
 const CLUSTER: [u8; 16] = [7; 16];

@@ -31,6 +31,7 @@ use crate::{
     operations::{self, Method},
     pipeline::{
         Access, CallOptions, Context, ListOptions, ListWindow, Pipeline, RawParameters, Wrap,
+        older_leader::UNKNOWN_FORWARDED_METHOD,
     },
 };
 
@@ -61,7 +62,7 @@ impl ForwardService for Receiver {
             request_id = context.trace_id,
             peer = context.remote,
         );
-        let unknown = || Error::invalid_argument("no call of this name is forwarded");
+        let unknown = || Error::invalid_argument(UNKNOWN_FORWARDED_METHOD);
         let Some(Method::Call(read)) = operations::forwarded_method(&request.method) else {
             return Err(unknown().into());
         };

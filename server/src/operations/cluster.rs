@@ -125,6 +125,7 @@ impl Call for v1::GetClusterStatusRequest {
             Ok(v1::ClusterLook::Ha) => Administer::ShowHa,
             Ok(v1::ClusterLook::Health) => Administer::ShowHealth,
             Ok(v1::ClusterLook::Watch) => Administer::ShowWatch,
+            Ok(v1::ClusterLook::Version) => Administer::ShowClusterVersion,
             Err(_) => return Err(Error::invalid_argument("look: unknown")),
         })
     }
@@ -159,6 +160,7 @@ impl Call for v1::GetClusterStatusRequest {
                         nanos: i32::try_from(skew % 1_000 * 1_000_000).unwrap_or(0),
                     }),
                     version: known.version.unwrap_or_default(),
+                    supported_cluster_version: known.supported_cluster_version.unwrap_or(0),
                 }),
             });
             Ok(Some(v1::GetClusterStatusResponse {
@@ -171,6 +173,7 @@ impl Call for v1::GetClusterStatusRequest {
                 cluster_name: on.instance.cluster_name.clone(),
                 members: members.collect(),
                 term: status.term,
+                cluster_version: status.cluster_version,
                 committed_index: status.committed_index,
                 cluster_time: Some(timestamp(UnixMillis::new(status.cluster_time_ms))),
                 expiration_held_since: held.map(timestamp),

@@ -43,6 +43,7 @@ mod audit;
 mod auth;
 mod backup;
 mod cluster;
+mod cluster_version;
 pub(crate) mod convert;
 mod key;
 mod lease;

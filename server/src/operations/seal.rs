@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use tenure_core::{token::Administer, types::Secret};
 use tenure_proto::v1;
-use tenure_raft::node::Quorum;
+use tenure_raft::{limits::CLUSTER_VERSION, node::Quorum};
 use tonic::Code;
 
 use super::{UnauthenticatedCall, convert::timestamp};
@@ -159,6 +159,11 @@ fn on_wire(on: &Instance, status: seal::Status) -> v1::SealStatus {
             expiration_held: ha.expiration_held,
             no_quorum: ha.quorum == Quorum::Lost,
             removed: ha.quorum == Quorum::Removed,
+            cluster_version: ha.cluster_version.unwrap_or(0),
+            pending_cluster_version: match ha.cluster_version {
+                Some(version) if version < CLUSTER_VERSION => CLUSTER_VERSION,
+                _ => 0,
+            },
         }),
     }
 }

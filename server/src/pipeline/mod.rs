@@ -22,6 +22,7 @@ mod late_answer;
 mod list_window;
 mod lists;
 mod lockout;
+pub mod older_leader;
 mod parameters;
 mod recheck;
 mod unauthenticated_access;
@@ -162,9 +163,13 @@ impl Pipeline {
                 None if context.options.no_forwarding => return Err(Error::not_passed_on().into()),
                 None => {}
             }
+            self.check_for_older_leader(call, context).await?;
             self.note_headers(context);
             let body = bytes::Bytes::from_owner(call.encode());
             let sent = forward::send(&self.state.node, kind, body, context).await;
+            if let Some(error) = sent.as_ref().err().and_then(older_leader::unknown_method) {
+                return Err(error.into());
+            }
             // Nobody has begun it: it may go to the next active node, or be done here.
             let found_nobody = sent.as_ref().is_err_and(forward::found_nobody);
             if found_nobody && context.waits && active_node.wait().await {

@@ -39,6 +39,10 @@ const PROVIDER_FAILURE_AGE_MAX: Duration = Duration::from_secs(2);
 /// First byte of a challenge: how the rest is to be read.
 const CHALLENGE_FORMAT: u8 = 1;
 
+/// The error for a challenge in an unknown layout.
+pub(super) const UNREADABLE_CHALLENGE: &str = "the cluster's join challenge is malformed or from an \
+    incompatible release: run the same release on the cluster and on this node";
+
 /// A challenge taken apart; `None` if it is malformed, or of another version.
 fn read(challenge: &[u8]) -> Option<JoinChallenge> {
     let (format, rest) = challenge.split_first()?;
@@ -301,7 +305,7 @@ fn check(
 }
 
 fn understood(challenge: &[u8]) -> Result<JoinChallenge, JoinError> {
-    let unknown = || JoinError::Refused("its challenge is malformed".to_owned());
+    let unknown = || JoinError::Refused(UNREADABLE_CHALLENGE.to_owned());
     read(challenge).ok_or_else(unknown)
 }
 

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Candidate, Sealer,
-    gate::{ProviderSolver, Wanted},
+    gate::{ProviderSolver, UNREADABLE_CHALLENGE, Wanted},
 };
 use crate::{
     config::{RetryJoin, defaults::CLUSTER_PORT},
@@ -115,8 +115,7 @@ impl Sealer {
         }
         let challenge = self.node.fetch_challenge(&addresses).await;
         let challenge = challenge.map_err(|error| Error::from(&error))?;
-        let wanted = Wanted::by(&challenge)
-            .ok_or_else(|| Error::internal("the cluster's challenge is malformed"))?;
+        let wanted = Wanted::by(&challenge).ok_or_else(|| Error::internal(UNREADABLE_CHALLENGE))?;
         let (shares, threshold, digests) = match (wanted, &self.provider) {
             (Wanted::Shares(shares, threshold, digests), None) => (shares, threshold, digests),
             (Wanted::Provider(_), Some(provider)) => {

@@ -142,6 +142,8 @@ pub struct HaStatus {
     pub expiration_held: bool,
     /// What this node knows of the quorum.
     pub quorum: Quorum,
+    /// The cluster version; `None` until this node has applied the cluster's initialization.
+    pub cluster_version: Option<u32>,
 }
 
 impl Sealer {
@@ -207,6 +209,7 @@ impl Sealer {
             true => hold_of(&StateView(self.node.view()?))?.is_some(),
             false => false,
         };
+        let has_data = self.config()?.is_some();
         let ha = self.node.status().map(|status| {
             let leader = status.members.iter().find(|member| member.leader);
             HaStatus {
@@ -220,6 +223,7 @@ impl Sealer {
                 applied_index: status.applied_index,
                 expiration_held: held,
                 quorum: status.quorum,
+                cluster_version: has_data.then_some(status.cluster_version),
             }
         });
         let id = self.node.cluster_id().map_or_else(String::new, hex::encode);

@@ -1,5 +1,6 @@
 //! `tenure operator …`.
 
+mod cluster_version;
 mod generate_root;
 mod init;
 mod key_share;
@@ -48,6 +49,9 @@ pub(crate) enum OperatorCommand {
     StepDown(step_down::StepDownArgs),
     /// Show the nodes of the cluster, and which one is active
     Members(members::MembersArgs),
+    /// Show the cluster version, or raise it after an upgrade
+    #[command(subcommand, arg_required_else_help = true)]
+    ClusterVersion(cluster_version::ClusterVersionCommand),
     /// Show the metrics of a server, as Prometheus reads them
     Metrics(metrics::MetricsArgs),
     /// Show and change the members of the cluster; save and restore its state
@@ -73,6 +77,7 @@ pub(crate) async fn run(
         OperatorCommand::GenerateRoot(args) => generate_root::run(args, context).await,
         OperatorCommand::StepDown(args) => step_down::run(args, context).await,
         OperatorCommand::Members(args) => members::run(args, context).await,
+        OperatorCommand::ClusterVersion(command) => cluster_version::run(command, context).await,
         OperatorCommand::Metrics(args) => metrics::run(args, context).await,
         OperatorCommand::Raft(command) => raft::run(command, context).await,
         OperatorCommand::Expiration(command) => snapshot::expiration(command, context).await,

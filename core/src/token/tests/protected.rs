@@ -32,6 +32,7 @@ fn is_protected(what: Administer) -> bool {
         | Administer::StepDown
         | Administer::MintJoinToken
         | Administer::RemoveMember
+        | Administer::RaiseClusterVersion
         | Administer::SaveSnapshot
         | Administer::RestoreSnapshot
         | Administer::ForceRestoreSnapshot
@@ -44,6 +45,7 @@ fn is_protected(what: Administer) -> bool {
         | Administer::ShowHealth
         | Administer::ShowWatch
         | Administer::ListVersions
+        | Administer::ShowClusterVersion
         | Administer::ShowMetrics
         | Administer::ShowKeyStatus
         | Administer::ShowRotationConfig => false,
@@ -64,6 +66,8 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
             ShowWatch,
         ),
         ("sys/version-history", "list", ListVersions),
+        ("sys/cluster-version", "read", ShowClusterVersion),
+        ("sys/cluster-version/raise", "update", RaiseClusterVersion),
         ("sys/metrics", "read", ShowMetrics),
         ("sys/storage/raft/join-token", "update", MintJoinToken),
         ("sys/storage/raft/remove-peer", "update", RemoveMember),

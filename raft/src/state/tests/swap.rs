@@ -11,7 +11,7 @@ use crate::{
 const RESTORE: staging::RestoreId = [9; 16];
 
 /// The bytes of a backup of the state as it is.
-async fn saved(state: &State) -> Vec<u8> {
+pub(super) async fn saved(state: &State) -> Vec<u8> {
     let mut frames = backup::save(state.view().unwrap(), CLUSTER, ());
     let mut file = Vec::new();
     while let Some(frame) = frames.next().await {
@@ -31,7 +31,7 @@ fn sha256(file: &[u8]) -> Bytes {
 }
 
 /// The entries that stage a file and swap it in, from `index` and `revision` on.
-fn restoring(file: &[u8], index: u64, revision: u64) -> Vec<Entry> {
+pub(super) fn restoring(file: &[u8], index: u64, revision: u64) -> Vec<Entry> {
     let pieces: Vec<_> = file.chunks(100).collect();
     let mut entries: Vec<Entry> = (0..)
         .zip(&pieces)

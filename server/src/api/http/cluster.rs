@@ -8,6 +8,7 @@ use tenure_raft::node::SAMPLE_AGE_MAX;
 use super::{
     HttpCall,
     body::Input,
+    cluster_version,
     envelope::Reply,
     route::{Route, list, read, write},
     time,
@@ -29,6 +30,7 @@ impl HttpCall for v1::GetClusterStatusRequest {
         read(CONFIGURATION),
         read(AUTOPILOT),
         read(AUTOPILOT_CONFIGURATION),
+        read(cluster_version::STATUS),
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -36,6 +38,7 @@ impl HttpCall for v1::GetClusterStatusRequest {
             HA_STATUS => v1::ClusterLook::Ha,
             AUTOPILOT => v1::ClusterLook::Health,
             AUTOPILOT_CONFIGURATION => v1::ClusterLook::Watch,
+            cluster_version::STATUS => v1::ClusterLook::Version,
             _ => v1::ClusterLook::Unspecified,
         };
         Ok(Self { look: look.into() })
@@ -47,6 +50,7 @@ impl HttpCall for v1::GetClusterStatusRequest {
             HA_STATUS => ha_status(answer),
             AUTOPILOT => Reply::data(health(&answer)),
             AUTOPILOT_CONFIGURATION => Reply::data(watch()),
+            cluster_version::STATUS => cluster_version::status(answer),
             _ => configuration(answer),
         };
         if without_quorum {

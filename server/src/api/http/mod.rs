@@ -7,6 +7,7 @@ mod binding;
 mod body;
 mod caller;
 mod cluster;
+mod cluster_version;
 mod envelope;
 mod error;
 mod error_messages;

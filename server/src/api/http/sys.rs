@@ -185,6 +185,11 @@ fn seal_status_of(status: &v1::SealStatus) -> Reply {
     if !status.join_error.is_empty() {
         body["join_error"] = status.join_error.as_str().into();
     }
+    if let Some(ha) = &status.ha
+        && ha.pending_cluster_version != 0
+    {
+        body["pending_cluster_version"] = ha.pending_cluster_version.into();
+    }
     names(&mut body, status);
     Reply::bare(StatusCode::OK, body)
 }

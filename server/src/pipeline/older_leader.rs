@@ -1,0 +1,82 @@
+//! Forwarding during a rolling upgrade, while the active node still runs an older release.
+//!
+//! That node cannot enforce a version gate that it has never heard of: it would drop the unknown
+//! fields and report success. The upgraded standby therefore applies the gate itself.
+
+use std::time::Duration;
+
+use tenure_core::{
+    cluster_version::{RAISE_COMMAND, VersionTooLow},
+    state::View,
+    token,
+};
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use super::{AnyCall, CallParameters, Context, Pipeline, Scope};
+use crate::error::Error;
+
+/// How long the standby waits for a current state before it plans on its own.
+const READ_WAIT: Duration = Duration::from_secs(1);
+
+/// The response of every release to a forwarded method that it does not know.
+pub const UNKNOWN_FORWARDED_METHOD: &str = "no call of this name is forwarded";
+
+impl Pipeline {
+    /// Plans the call without committing it if the leader runs an older release.
+    ///
+    /// # Errors
+    /// The call needs a higher cluster version. Every other outcome is left to the active node.
+    pub(super) async fn check_for_older_leader(
+        &self,
+        call: &dyn AnyCall,
+        context: &Context,
+    ) -> Result<(), Error> {
+        if !self.state.node.leader_runs_older_release() {
+            return Ok(());
+        }
+        match self.plan_and_discard(call, context).await {
+            Err(error) if error.reason == VersionTooLow::REASON => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn plan_and_discard(&self, call: &dyn AnyCall, context: &Context) -> Result<(), Error> {
+        let soon = context.deadline.min(Instant::now() + READ_WAIT);
+        let pinned = match self.state.pin(true, soon).await {
+            Ok(pinned) => pinned,
+            Err(_) => self.state.pin(false, context.deadline).await?,
+        };
+        let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
+        let view = View::new(&pinned.state, &keys.barrier);
+        let parameters = CallParameters::new(call, context.raw_parameters.as_ref());
+        let bounds = self.state.ttl.load();
+        let token_context = token::Context {
+            wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
+            ..pinned.context(&view, &keys, &bounds, &parameters, context.address())
+        };
+        let caller = token::identify(token_context, context.token()?)?;
+        let answers = self.external_work.answers();
+        let permitted = call.authorize(Scope {
+            context: token_context,
+            caller: &caller,
+            deadline: context.deadline,
+            answers: &answers,
+        })?;
+        permitted.plan(&context.options.list).map(drop)
+    }
+}
+
+/// Returns the error for the client if `status` means that the active node does not know the
+/// forwarded method.
+pub(super) fn unknown_method(status: &Status) -> Option<Error> {
+    let is_unknown =
+        status.code() == Code::InvalidArgument && status.message() == UNKNOWN_FORWARDED_METHOD;
+    is_unknown.then(|| {
+        let message = format!(
+            "the active node runs an older release that does not support this request: upgrade \
+             every node, then run `{RAISE_COMMAND}`"
+        );
+        Error::new(Code::FailedPrecondition, VersionTooLow::REASON, message)
+    })
+}
