@@ -73,6 +73,7 @@ mod tokens;
 mod totp;
 mod transit;
 mod unix_socket;
+mod upgrade;
 mod waiting;
 mod wrapping;
 

@@ -1,0 +1,173 @@
+//! A storage fixture, as `tests/upgrade/write-fixture` writes it, and servers that run on it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::Value;
+use tenure_client::{Health, Secret};
+use tenure_tests::Scenario;
+use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, ServerOptions};
+
+use crate::http_client::Http;
+use crate::{ensure, text};
+
+/// One directory under `tests/upgrade/fixtures`.
+pub struct Fixture {
+    pub name: String,
+    /// The content of `fixture.json`.
+    pub manifest: Value,
+    directory: PathBuf,
+}
+
+fn fixtures_directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/fixtures")
+}
+
+impl Fixture {
+    /// Returns every fixture, sorted by name.
+    pub fn all() -> Vec<Self> {
+        let entries = fs::read_dir(fixtures_directory()).unwrap();
+        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let mut all: Vec<Self> = names.map(|name| Self::load(&name)).collect();
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        assert!(all.len() >= 4, "the fixtures of the releases are missing");
+        all
+    }
+
+    pub fn load(name: &str) -> Self {
+        let directory = fixtures_directory().join(name);
+        let manifest = fs::read(directory.join("fixture.json")).unwrap();
+        Self {
+            name: name.to_owned(),
+            manifest: serde_json::from_slice(&manifest).unwrap(),
+            directory,
+        }
+    }
+
+    pub fn snapshot(&self) -> Vec<u8> {
+        fs::read(self.directory.join("snapshot.bin")).unwrap()
+    }
+
+    /// Returns a hex-encoded key of the manifest, if this fixture's seal type has it.
+    pub fn key(&self, name: &str) -> Option<Vec<u8>> {
+        Some(hex::decode(self.manifest[name].as_str()?).unwrap())
+    }
+
+    fn root_token(&self) -> &str {
+        self.manifest["root_token"].as_str().unwrap()
+    }
+
+    /// Starts an empty node with the fixture's seal type. Its clock is set to the time at which the
+    /// fixture was written, so no TTL in the fixture ever runs out.
+    async fn spawn(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
+        let mut options = ServerOptions::new(1)?;
+        options.tls = false;
+        options.clocks = true;
+        options.top = self.manifest["seal"].as_str().unwrap_or("").to_owned();
+        let (dir, logs) = (scenario.dir(), scenario.logs());
+        let (dir, logs) = (dir.join(&self.name), logs.join(&self.name));
+        let cluster = ServerCluster::spawn(&dir, &logs, options).await?;
+        self.set_clock(&cluster, 0)?;
+        Ok(cluster)
+    }
+
+    /// Sets the clock of a node to the time at which the fixture was written.
+    pub fn set_clock(&self, cluster: &ServerCluster, index: usize) -> Outcome<()> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(text)?;
+        let now_ms = i64::try_from(now.as_millis()).map_err(text)?;
+        let written_ms = self.manifest["written_at_ms"].as_i64().unwrap();
+        cluster.node(index)?.shift_clock(written_ms - now_ms)
+    }
+
+    /// Starts a node on a copy of the fixture's data directory.
+    pub async fn open_data_directory(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
+        let mut cluster = self.spawn(scenario).await?;
+        let node = cluster.node_mut(0)?;
+        node.kill();
+        fs::remove_dir_all(&node.data).map_err(text)?;
+        fs::create_dir(&node.data).map_err(text)?;
+        let mut tar = tenure_tests::command("tar");
+        tar.arg("-xmzf").arg(self.directory.join("data.tar.gz"));
+        let status = tar.arg("-C").arg(&node.data).status().map_err(text)?;
+        ensure(status.success(), || format!("tar: {status}"))?;
+        cluster.restart(0).await?;
+        self.unseal(&mut cluster).await?;
+        Ok(cluster)
+    }
+
+    /// Restores the fixture's snapshot into a new cluster.
+    pub async fn restore_snapshot(&self, scenario: &Scenario) -> Outcome<ServerCluster> {
+        let mut cluster = self.spawn(scenario).await?;
+        let mut http = Http::plain(cluster.node(0)?.api, "").await?;
+        let root = if self.key("unseal_key").is_some() {
+            let root = cluster.init(1, 1).await?.root;
+            cluster.unseal(0).await?;
+            root.expose().to_owned()
+        } else {
+            let shares = r#"{"recovery_shares":1,"recovery_threshold":1}"#;
+            let initialized = http.ask("PUT", "sys/init", shares).await?;
+            initialized.text("/root_token")?
+        };
+        cluster.wait_active().await?;
+        let (path, snapshot) = ("/v1/sys/storage/raft/snapshot-force", self.snapshot());
+        let restored = http.with(&root).upload("POST", path, &snapshot).await?;
+        restored.must_be(204)?;
+        self.unseal(&mut cluster).await?;
+        Ok(cluster)
+    }
+
+    async fn unseal(&self, cluster: &mut ServerCluster) -> Outcome<()> {
+        cluster.keys = Some(Keys {
+            shares: self.key("unseal_key").into_iter().collect(),
+            threshold: 1,
+            root: Secret::new(self.root_token()),
+        });
+        cluster.unseal(0).await?;
+        let node = cluster.node(0)?;
+        node.wait_health("tenure.active", Health::Serving).await
+    }
+
+    /// Sends the fixture's requests in order, and reports every unexpected response.
+    pub async fn run_checks(&self, cluster: &ServerCluster) -> Outcome<()> {
+        let checks = fs::read_to_string(self.directory.join("checks.jsonl")).map_err(text)?;
+        let mut http = Http::plain(cluster.node(0)?.api, "").await?;
+        let mut failures = Vec::new();
+        for line in checks.lines() {
+            let check: Value = serde_json::from_str(line).map_err(text)?;
+            let token = check["token"].as_str().unwrap_or(self.root_token());
+            let mut headers = format!("x-vault-token: {token}\r\n");
+            for (name, value) in check["headers"].as_object().into_iter().flatten() {
+                headers += &format!("{name}: {}\r\n", value.as_str().unwrap());
+            }
+            let method = check["method"].as_str().unwrap();
+            let target = format!("/v1/{}", check["path"].as_str().unwrap());
+            let body = check.get("body").map(Value::to_string).unwrap_or_default();
+            let response = http.send(method, &target, &headers, &body).await?;
+            let expected = check.get("response");
+            let difference = expected.and_then(|value| difference(value, &response.json(), ""));
+            if check["status"] != response.status {
+                let (status, body) = (response.status, response.body);
+                failures.push(format!("{method} {target}: unexpected {status} {body}"));
+            } else if let Some(difference) = difference {
+                failures.push(format!("{method} {target}: {difference}"));
+            }
+        }
+        ensure(!checks.is_empty(), || "there are no checks".to_owned())?;
+        ensure(failures.is_empty(), || failures.join("\n"))
+    }
+}
+
+/// Describes the first value of `expected` that `actual` lacks. Later releases may add fields.
+fn difference(expected: &Value, actual: &Value, pointer: &str) -> Option<String> {
+    match (expected, actual) {
+        (Value::Object(fields), Value::Object(_)) => fields
+            .iter()
+            .find_map(|(key, value)| difference(value, &actual[key], &format!("{pointer}/{key}"))),
+        (Value::Array(expected), Value::Array(actual)) if expected.len() == actual.len() => {
+            let mut pairs = expected.iter().zip(actual);
+            pairs.find_map(|(expected, actual)| difference(expected, actual, pointer))
+        }
+        _ => (expected != actual).then(|| format!("{pointer} is {actual}, expected {expected}")),
+    }
+}

@@ -1,0 +1,9 @@
+//! Compatibility with earlier releases: their stored data, their interfaces, and the cluster
+//! version. `tests/upgrade/run` covers clusters in which old and new binaries run together.
+
+mod cluster_version;
+mod fixture;
+mod interfaces;
+mod released_sdk;
+mod stored_data;
+mod tables;

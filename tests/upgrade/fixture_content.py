@@ -1,0 +1,262 @@
+"""The content of a storage fixture: one record of every type, and the requests that read it back.
+
+Add new record types here. A feature that an older binary lacks goes behind `Recorder.supports`.
+"""
+
+from __future__ import annotations
+
+import base64
+from typing import Any
+
+from nodes import Node, check
+
+# Response fields that count down, or that differ between a node and its restored copy.
+VOLATILE = {"ttl", "encryptions", "counter", "counting", "last_vault_rotation"}
+
+POLICY = """
+path "kv1/*" { capabilities = ["read"] }
+path "auth/token/create" { capabilities = ["update"] }
+path "sys/leases/grant/*" { capabilities = ["update"] }
+"""
+PASSWORD_POLICY = 'length = 24\nrule "charset" { charset = "abcdef0123456789" }'
+
+
+def b64(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
+def stable(value: Any) -> Any:
+    """Returns `value` without its volatile fields."""
+    if isinstance(value, dict):
+        return {key: stable(item) for key, item in value.items() if key not in VOLATILE}
+    return value
+
+
+class Recorder:
+    """Writes to a node and collects checks: requests, each with the response that it must get."""
+
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.checks: list[dict[str, Any]] = []
+
+    def write(self, path: str, body: Any = None, token: str | None = None) -> Any:
+        return self.node.call("POST", path, body, token)
+
+    def supports(self, path: str) -> bool:
+        """Returns whether the binary has this route, which must exist without any setup."""
+        return self.node.request("GET", path).ok
+
+    def expect(
+        self,
+        method: str,
+        path: str,
+        body: Any = None,
+        token: str | None = None,
+        *,
+        status: int = 200,
+        response: Any = None,
+        headers: dict[str, str] | None = None,
+    ) -> None:
+        """Adds a check without sending it. `response` lists fields that must have these values."""
+        entry: dict[str, Any] = {"method": method, "path": path, "body": body, "token": token}
+        entry |= {"headers": headers, "status": status, "response": response}
+        self.checks.append({key: value for key, value in entry.items() if value is not None})
+
+    def read(
+        self, path: str, token: str | None = None, method: str = "GET", body: Any = None
+    ) -> None:
+        """Adds a check that this request returns the data that it returns now."""
+        data = stable(self.node.call(method, path, body, token)["data"])
+        check(data, f"{path} returned no data")
+        self.expect(method, path, body, token, response={"data": data})
+
+    def store(self, path: str, body: Any, token: str | None = None) -> None:
+        self.write(path, body, token)
+        self.read(path, token)
+
+    def token(self, parent: str | None = None, path: str = "create", **fields: Any) -> str:
+        body = {"policies": ["app"], "ttl": "24h"} | fields
+        return str(self.write(f"auth/token/{path}", body, parent)["auth"]["client_token"])
+
+    def lease(self, path: str, token: str | None = None) -> str:
+        body = {"ttl": "12h", "payload": b64(path)}
+        return str(self.write(f"sys/leases/grant/{path}", body, token)["lease_id"])
+
+    def expect_valid_lease(self, lease: str) -> None:
+        self.read("sys/leases/lookup", method="POST", body={"lease_id": lease})
+
+    def expect_revoked_lease(self, lease: str) -> None:
+        self.expect("POST", "sys/leases/lookup", {"lease_id": lease}, status=400)
+
+    def expect_revoked_token(self, token: str) -> None:
+        self.expect("GET", "auth/token/lookup-self", token=token, status=403)
+
+
+def write_system(r: Recorder) -> None:
+    r.store("sys/policies/acl/app", {"policy": POLICY})
+    r.write("sys/rotate")
+    r.store("sys/rotate/config", {"interval": "8760h", "enabled": True})
+    r.read("sys/key-status")
+    r.store("sys/auth/token/tune", {"default_lease_ttl": "48h", "max_lease_ttl": "720h"})
+    r.store("sys/quotas/config", {"rate_limit_exempt_paths": ["sys/health"]})
+    r.store("sys/quotas/rate-limit/workers", {"path": "sys/leases/grant", "rate": 100000})
+    r.store("sys/quotas/lease-count/all", {"max_leases": 100000})
+    if r.supports("sys/audit"):
+        r.store("sys/config/auditing/request-headers/x-trace", {"hmac": True})
+
+
+def write_kv(r: Recorder) -> None:
+    r.write("sys/mounts/kv1", {"type": "kv", "description": "version 1"})
+    r.store("sys/mounts/kv1/tune", {"default_lease_ttl": "1h", "max_lease_ttl": "2h"})
+    r.store("kv1/team/app", {"password": "one", "unicode": "päss"})
+    r.read("kv1/team", method="LIST")
+
+    r.write("sys/mounts/moved", {"type": "kv-v2"})
+    r.write("sys/remount", {"from": "moved", "to": "kv2"})
+    r.store("kv2/config", {"max_versions": 5})
+    for version in range(1, 5):
+        r.write("kv2/data/app", {"data": {"version": version}})
+    r.write("kv2/delete/app", {"versions": [2]})
+    r.write("kv2/destroy/app", {"versions": [1]})
+    r.store("kv2/metadata/app", {"custom_metadata": {"owner": "team"}})
+    r.read("kv2/data/app")
+    r.read("kv2/data/app?version=3")
+    r.expect("GET", "kv2/data/app?version=1", status=404)
+
+    # A secret that version 1 wrote stays in its layout after the mount is upgraded.
+    r.write("sys/mounts/upgraded", {"type": "kv"})
+    r.write("upgraded/old", {"from": "version 1"})
+    r.write("sys/mounts/upgraded/tune", {"options": {"version": "2"}})
+    r.read("upgraded/data/old")
+
+
+def write_tokens(r: Recorder) -> None:
+    parent = r.token(meta={"team": "a"}, display_name="parent")
+    child = r.token(parent)
+    batch = r.token(parent, type="batch")
+    r.store("auth/token/roles/workers", {"allowed_policies": ["app"], "token_period": "6h"})
+    for token in (parent, child, batch, r.token(path="create/workers")):
+        r.read("auth/token/lookup-self", token)
+    r.read("kv1/team/app", child)
+    r.expect("GET", "kv2/data/app", token=child, status=403)
+    accessor = r.node.call("GET", "auth/token/lookup-self", None, child)["data"]["accessor"]
+    r.read("auth/token/lookup-accessor", method="POST", body={"accessor": accessor})
+
+    single_use = r.token(num_uses=1)
+    r.expect("GET", "kv1/team/app", token=single_use)
+    r.expect_revoked_token(single_use)
+
+    r.store("cubbyhole/first", {"value": "1"}, child)
+    r.store("cubbyhole/folder/second", {"value": "2"}, child)
+    r.read("cubbyhole", child, "LIST")
+
+    r.expect_valid_lease(r.lease("workers/service", child))
+    r.expect_valid_lease(r.lease("workers/batch", batch))
+    revoked = r.lease("workers/revoked")
+    r.write("sys/leases/revoke", {"lease_id": revoked})
+    r.expect_revoked_lease(revoked)
+
+    r.write("auth/token/roles/retired", {"allowed_policies": ["app"]})
+    retired = [r.token(path="create/retired", type=kind) for kind in ("service", "batch")]
+    r.write("sys/leases/revoke-prefix/auth/token/create/retired")
+    for token in retired:
+        r.expect_revoked_token(token)
+
+    # The CLI sends a request ID, which stores the response for retries.
+    granted = r.node.cli("lease", "grant", "-ttl=1h", "workers/cli")
+    check(granted.returncode == 0, f"lease grant: {granted.stderr}")
+
+
+def write_auth_methods(r: Recorder) -> None:
+    for method in ("userpass", "approle", "github", "kubernetes", "aws"):
+        r.write(f"sys/auth/{method}", {"type": method})
+    grants = {"token_policies": ["app"], "token_ttl": "3h"}
+    logged_in = {"auth": {"token_policies": ["app", "default"], "lease_duration": 10800}}
+
+    password = {"password": "correct horse"}
+    r.store("auth/userpass/users/alice", password | grants)
+    auth = r.write("auth/userpass/login/alice", password)["auth"]
+    r.write(f"identity/entity/id/{auth['entity_id']}", {"metadata": {"team": "a"}})
+    r.read(f"identity/entity/id/{auth['entity_id']}")
+    r.read("auth/token/lookup-self", auth["client_token"])
+    r.expect("POST", "auth/token/renew-self", token=auth["client_token"])
+    same_entity = {"auth": {"entity_id": auth["entity_id"]}}
+    r.expect("POST", "auth/userpass/login/alice", password, response=same_entity)
+    r.write("auth/userpass/users/locked", password | grants)
+    for _ in range(5):
+        r.node.request("POST", "auth/userpass/login/locked", {"password": "wrong"})
+    r.expect("POST", "auth/userpass/login/locked", password, status=403)
+
+    r.store("auth/approle/role/app", {"secret_id_ttl": "24h", "secret_id_num_uses": 1} | grants)
+    login = r.node.call("GET", "auth/approle/role/app/role-id")["data"]
+    login["secret_id"] = r.write("auth/approle/role/app/secret-id")["data"]["secret_id"]
+    r.expect("POST", "auth/approle/login", login, response=logged_in)
+    r.expect("POST", "auth/approle/login", login, status=400)
+
+    # None of these writes or reads contacts the external service.
+    r.store("auth/github/config", {"organization": "example", "organization_id": 1})
+    r.store("auth/github/map/teams/ops", {"value": "app"})
+    r.store("auth/github/map/users/alice", {"value": "app"})
+    kubernetes = {"kubernetes_host": "https://kubernetes.invalid", "disable_local_ca_jwt": True}
+    r.store("auth/kubernetes/config", kubernetes)
+    accounts = {"bound_service_account_names": "app", "bound_service_account_namespaces": "a"}
+    r.store("auth/kubernetes/role/app", accounts | grants)
+    r.store("auth/aws/config/client", {"iam_server_id_header_value": "tenure.example.com"})
+    principal = {"bound_iam_principal_arn": "arn:aws:iam::123456789012:role/app"}
+    r.store("auth/aws/role/app", principal | {"resolve_aws_unique_ids": False} | grants)
+
+
+def write_engines(r: Recorder) -> None:
+    for engine in ("transit", "totp", "aws"):
+        r.write(f"sys/mounts/{engine}", {"type": engine})
+    r.store("sys/policies/password/hex", {"policy": PASSWORD_POLICY})
+
+    r.store("transit/config/keys", {"disable_upsert": True})
+    r.write("transit/keys/app", {"auto_rotate_period": "8760h"})
+    plaintext = {"plaintext": b64("secret")}
+    for _ in range(2):
+        ciphertext = r.write("transit/encrypt/app", plaintext)["data"]["ciphertext"]
+        decrypt = {"ciphertext": ciphertext}
+        r.expect("POST", "transit/decrypt/app", decrypt, response={"data": plaintext})
+        r.write("transit/keys/app/rotate")
+    r.read("transit/keys/app")
+    r.store("transit/keys/signing", {"type": "ed25519"})
+    r.read("transit/sign/signing", method="POST", body={"input": b64("message")})
+
+    r.store("totp/keys/app", {"generate": True, "issuer": "example", "account_name": "alice"})
+
+    keys = {"access_key": "AKIAIOSFODNN7EXAMPLE", "secret_key": "example", "region": "us-east-1"}
+    r.store("aws/config/root", keys)
+    r.store("aws/config/lease", {"lease": "1h", "lease_max": "2h"})
+    arns = ["arn:aws:iam::aws:policy/ReadOnlyAccess"]
+    r.store("aws/roles/app", {"credential_type": "iam_user", "policy_arns": arns})
+
+
+def write_wrapped_and_repeated_responses(r: Recorder) -> None:
+    wrapped = r.node.request("GET", "kv1/team/app", headers={"X-Vault-Wrap-TTL": "24h"})
+    token = wrapped.json["wrap_info"]["token"]
+    r.expect("POST", "sys/wrapping/unwrap", token=token, response={"data": {"password": "one"}})
+
+    path, body, headers = "sys/leases/grant/once", {"ttl": "1h"}, {"X-Tenure-Request-Id": "a" * 32}
+    lease = r.node.request("POST", path, body, headers=headers).json["lease_id"]
+    r.expect("POST", path, body, response={"lease_id": lease}, headers=headers)
+
+
+def write_database(r: Recorder, url: str) -> str:
+    """Returns a lease that the caller revokes after it has stopped the database."""
+    r.write("sys/mounts/database", {"type": "database"})
+    connection = {"plugin_name": "postgresql-database-plugin", "connection_url": url}
+    connection |= {"username": "postgres", "password": "unused", "allowed_roles": "*"}
+    r.store("database/config/main", connection)
+    create = """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"""
+    r.store("database/roles/app", {"db_name": "main", "creation_statements": [create]})
+    static = {"db_name": "main", "username": "fixed", "rotation_period": "8760h"}
+    r.store("database/static-roles/fixed", static)
+    r.read("database/static-creds/fixed")
+    r.expect_valid_lease(r.node.call("GET", "database/creds/app")["lease_id"])
+    return str(r.node.call("GET", "database/creds/app")["lease_id"])
+
+
+def write_version_2(r: Recorder) -> None:
+    r.write("sys/mounts/flagged", {"type": "kv", "seal_wrap": True, "local": True})
+    r.read("sys/mounts/flagged")

@@ -1,0 +1,250 @@
+"""Upgrades a cluster node by node under writes, rolls it back, and raises its version.
+
+Usage: rolling_upgrade.py OLD_BINARY NEW_BINARY
+"""
+
+from __future__ import annotations
+
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+from nodes import TIMEOUT_SECONDS, CheckFailed, Node, check, wait_for
+from workload import Workload
+
+RAISE_COMMAND = "tenure operator cluster-version raise"
+# The cluster version of the old binary.
+OLD_VERSION = 1
+# A request that stores a field which the old binary does not know.
+GATED_REQUEST = ("POST", "sys/mounts/gated", {"type": "kv", "seal_wrap": True})
+
+
+class RollingUpgrade:
+    """The scenario. Its steps run in the order of `run`."""
+
+    def __init__(self, directory: Path, old: Path, new: Path) -> None:
+        self.directory, self.old, self.new = directory, old, new
+        self.members: list[Node] = []
+        self.all_nodes: list[Node] = []
+        self.workload = Workload(self.members)
+        self.unseal_key = self.root_token = ""
+        self.checks = 0
+
+    def run(self) -> None:
+        self.create_old_cluster()
+        self.join_new_node_under_old_leader()
+        self.upgrade_all_nodes()
+        self.roll_back()
+        self.upgrade_all_nodes()
+        old_snapshot = self.members[0].snapshot()
+        self.raise_version()
+        self.check_old_binary_is_rejected()
+        self.check_snapshots(old_snapshot)
+        print(f"ok: {self.workload.acknowledged} acknowledged writes, {self.checks} checks")
+
+    def create_old_cluster(self) -> None:
+        first = self.new_node(self.old)
+        self.unseal_key, self.root_token = self.initialize(first)
+        self.members.append(first)
+        first.call("POST", "sys/mounts/kv1", {"type": "kv"})
+        first.call("POST", "sys/mounts/kv2", {"type": "kv-v2"})
+        for _ in range(2):
+            self.join(self.old)
+        self.workload.start()
+        self.verify("three old nodes")
+
+    def join_new_node_under_old_leader(self) -> None:
+        node = self.join(self.new)
+        self.verify("a new node joined the old cluster")
+        check(self.active().binary == self.old, "the leader should run the old binary")
+        check(RAISE_COMMAND in node.cli("status").stdout, "status does not show the pending raise")
+        self.check_gate(node)
+        self.check_raise_fails(node, "older release")
+        self.make_active(node)
+        self.verify("a new leader with old standbys")
+        self.check_gate(node)
+        self.check_raise_fails(node, f"{self.members[0].name} supports only version {OLD_VERSION}")
+        # The mount table is one record, which the new binary now writes for the old nodes.
+        node.call("POST", "sys/mounts/kv1/tune", {"description": "tuned by the new binary"})
+        self.join(self.old)
+        self.verify("an old node joined under the new leader")
+
+    def upgrade_all_nodes(self) -> None:
+        self.replace_binaries(self.new)
+        self.verify("all nodes upgraded")
+        self.check_gate(self.active())
+
+    def roll_back(self) -> None:
+        self.replace_binaries(self.old)
+        self.verify("all nodes rolled back")
+
+    def raise_version(self) -> None:
+        active = self.active()
+        standby, sealed, *_ = [node for node in self.members if node is not active]
+        sealed.stop()
+        self.check_raise_fails(standby, f"{sealed.name} is unreachable")
+        sealed.start(self.new)
+        raised = standby.cli("operator", "cluster-version", "raise")
+        check(raised.returncode == 0 and not raised.stderr, f"raise failed: {raised.stderr}")
+        self.check_old_binary_does_not_start(sealed)
+        for node in self.members:
+            check(RAISE_COMMAND not in node.cli("status").stdout, f"{node.name}: still pending")
+        standby.call(*GATED_REQUEST)
+        self.verify("cluster version raised")
+
+    def check_old_binary_is_rejected(self) -> None:
+        self.check_old_binary_does_not_start(self.active())
+        joining = self.new_node(self.old, join=self.members)
+        wait_for(
+            "the old node to be rejected",
+            lambda: b"upgrade the node" in self.try_to_join(joining),
+        )
+        joining.stop()
+        self.check_old_binary_does_not_start(self.join(self.new))
+        self.verify("the old binary neither starts nor joins")
+
+    def check_snapshots(self, old_snapshot: bytes) -> None:
+        self.workload.stop()
+        active = self.active()
+        new_snapshot = active.snapshot()
+        force = "sys/storage/raft/snapshot-force"
+        other = self.new_node(self.old)
+        other_key, _ = self.initialize(other)
+        response = other.request("POST", force, new_snapshot)
+        check(b"use a newer one" in response.body, f"old binary, new snapshot: {response}")
+        other.stop()
+        other.start(self.new)
+        other.unseal(other_key)
+        wait_for("an active node", other.is_active)
+        response = other.request("POST", force, new_snapshot)
+        check(RAISE_COMMAND.encode() in response.body, f"old cluster, new snapshot: {response}")
+
+        # The way back after a raise: a snapshot from before it, in a cluster of the old release.
+        other.stop()
+        other.start(self.old)
+        other.unseal(other_key)
+        wait_for("an active node", other.is_active)
+        other.call("POST", force, old_snapshot)
+        other.unseal(self.unseal_key)
+        wait_for(
+            "the restored data", lambda: other.call("GET", "sys/mounts/kv1", None, self.root_token)
+        )
+
+        raised = self.cluster_version()
+        active.call("POST", "sys/storage/raft/snapshot", old_snapshot)
+        check(self.cluster_version() == raised > OLD_VERSION, "the restore lowered the version")
+        print("snapshots carry the version, and a restore keeps it")
+
+    def new_node(self, binary: Path, join: list[Node] | None = None) -> Node:
+        node = Node(self.directory, f"node-{len(self.all_nodes) + 1}")
+        self.all_nodes.append(node)
+        node.token, node.join = self.root_token, list(join or [])
+        node.start(binary)
+        return node
+
+    @staticmethod
+    def initialize(node: Node) -> tuple[str, str]:
+        keys = node.call("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        node.token = keys["root_token"]
+        node.unseal(keys["keys"][0])
+        wait_for("an active node", node.is_active)
+        return keys["keys"][0], node.token
+
+    def join(self, binary: Path) -> Node:
+        node = self.new_node(binary, join=self.members)
+        node.unseal(self.unseal_key)
+        self.members.append(node)
+        self.wait_until_healthy()
+        return node
+
+    def try_to_join(self, node: Node) -> bytes:
+        response = node.request("PUT", "sys/unseal", {"key": self.unseal_key})
+        return response.body + node.request("GET", "sys/seal-status").body
+
+    def active(self) -> Node:
+        return wait_for("an active node", lambda: next(filter(Node.is_active, self.members), None))
+
+    def make_active(self, node: Node) -> None:
+        """Seals every other node, which leaves only `node` to take over."""
+        active = self.active()
+        others = sorted((n for n in self.members if n is not node), key=lambda n: n is active)
+        for other in others:
+            other.call("POST", "sys/seal")
+        wait_for(f"{node.name} to become active", node.is_active)
+        for other in others:
+            other.unseal(self.unseal_key)
+
+    def replace_binaries(self, binary: Path) -> None:
+        """Restarts the standbys and then the active node, which is killed."""
+        active = self.active()
+        for node in sorted(self.members, key=lambda node: node is active):
+            if node.binary != binary:
+                node.stop(kill=node is active)
+                node.start(binary)
+                node.unseal(self.unseal_key)
+                self.wait_until_healthy()
+                self.workload.wait_for_progress()
+
+    def wait_until_healthy(self) -> None:
+        def is_healthy() -> bool:
+            state = self.active().call("GET", "sys/storage/raft/autopilot/state")["data"]
+            return bool(state["healthy"]) and len(state["voters"]) == len(self.members)
+
+        wait_for("every member to be an unsealed voter", is_healthy)
+
+    def verify(self, stage: str) -> None:
+        self.wait_until_healthy()
+        self.workload.wait_for_progress()
+        self.checks += self.workload.verify(self.members)
+        print(f"{stage}: nothing lost after {self.workload.acknowledged} writes", flush=True)
+
+    def cluster_version(self) -> int:
+        status = wait_for("the version", lambda: self.active().call("GET", "sys/cluster-version"))
+        return int(status["data"]["cluster_version"])
+
+    @staticmethod
+    def check_gate(node: Node) -> None:
+        response = node.request(*GATED_REQUEST)
+        check(RAISE_COMMAND.encode() in response.body, f"{node.name}: gated request: {response}")
+
+    @staticmethod
+    def check_raise_fails(node: Node, reason: str) -> None:
+        result = node.cli("operator", "cluster-version", "raise")
+        check(
+            result.returncode == 2 and reason in result.stderr,
+            f"{node.name}: raise should fail with {reason!r}: {result.stdout}{result.stderr}",
+        )
+
+    def check_old_binary_does_not_start(self, node: Node) -> None:
+        node.stop(kill=True)
+        exit_code = node.spawn(self.old).wait(TIMEOUT_SECONDS)
+        last_line = node.log_tail().splitlines()[-1]
+        check(exit_code != 0 and "upgrade this node" in last_line, f"{node.name}: {last_line}")
+        node.start(self.new)
+        node.unseal(self.unseal_key)
+        self.wait_until_healthy()
+
+
+def main() -> int:
+    if len(sys.argv) != 3:
+        print(__doc__, file=sys.stderr)
+        return 2
+    old, new = (Path(argument).resolve() for argument in sys.argv[1:])
+    directory = Path(tempfile.mkdtemp(prefix="tenure-upgrade-"))
+    scenario = RollingUpgrade(directory, old, new)
+    try:
+        scenario.run()
+    except CheckFailed as error:
+        print(f"FAILED: {error}\nData and logs are in {directory}", file=sys.stderr)
+        return 1
+    finally:
+        for node in scenario.all_nodes:
+            node.stop(kill=True)
+        scenario.workload.stop()
+    shutil.rmtree(directory)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
