@@ -247,6 +247,8 @@ def write_database(r: Recorder, url: str) -> str:
     r.write("sys/mounts/database", {"type": "database"})
     connection = {"plugin_name": "postgresql-database-plugin", "connection_url": url}
     connection |= {"username": "postgres", "password": "unused", "allowed_roles": "*"}
+    if r.supports("sys/cluster-version"):
+        connection |= {"max_idle_connections": "2", "max_connection_lifetime": "1h"}
     r.store("database/config/main", connection)
     create = """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"""
     r.store("database/roles/app", {"db_name": "main", "creation_statements": [create]})
@@ -259,4 +261,5 @@ def write_database(r: Recorder, url: str) -> str:
 
 def write_version_2(r: Recorder) -> None:
     r.write("sys/mounts/flagged", {"type": "kv", "seal_wrap": True, "local": True})
+    r.write("sys/mounts/flagged/tune", {"passthrough_request_headers": ["x-trace"]})
     r.read("sys/mounts/flagged")
