@@ -76,6 +76,7 @@ mod tokens;
 mod totp;
 mod transit;
 mod unix_socket;
+mod upgrade;
 mod waiting;
 mod wrapping;
 

@@ -8,6 +8,7 @@
 mod active;
 mod addresses;
 mod admit;
+mod cluster_version;
 mod duplicate;
 mod duties;
 mod hand_over;
@@ -41,6 +42,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::join::FIRST_MEMBERS_FILE;
 pub use self::{
     active::ActivateError,
+    cluster_version::{RaiseError, RaisedVersion},
     hand_over::HandOverError,
     join::{ChallengeSolver, JoinCredential, JoinError, JoinGate, TokensOnly},
     membership::RemoveError,

@@ -10,7 +10,7 @@ use tenure_proto::internal;
 
 use super::{AppliedBatch, AppliedRecord, Change, Inner, StateError, keys, swap};
 use crate::{
-    codec, rocks,
+    codec, identity, rocks,
     types::{Entry, LogId, Revision, StoredMembership},
     view::{self, View},
 };
@@ -37,6 +37,14 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
     while !rest.is_empty() {
         let before = *inner.current.load().applied_record();
         let (group, swap_in) = plan(&before, rest)?;
+        let version = group.after.cluster_version;
+        if version > before.cluster_version {
+            let dir = inner.dirs.data.clone();
+            tokio::task::spawn_blocking(move || identity::require_cluster_version(&dir, version))
+                .await
+                .map_err(io::Error::other)?
+                .map_err(io::Error::other)?;
+        }
         let done = group.effects.len();
         match swap_in {
             Some(swap_in) => restore(inner, group, swap_in).await?,
@@ -153,7 +161,7 @@ fn command_of(entry: &Entry) -> io::Result<Option<internal::Command>> {
         return Ok(None);
     };
     let command: internal::Command = codec::decode("command", command.0.clone())?;
-    codec::check_format("command", command.format)?;
+    codec::check_cluster_version("command", command.format)?;
     Ok(Some(command))
 }
 
@@ -195,6 +203,9 @@ impl Plan {
                 }
             }
         }
+        // A command's format is the cluster version that it requires. A binary that does not
+        // support the version stops at this entry, so it never sees what later entries write.
+        self.after.cluster_version = self.after.cluster_version.max(command.format);
         // Cluster time never runs backwards, whatever a leader proposed.
         self.after.time_ms = self.after.time_ms.max(command.time_ms);
         self.after.time_ahead_ms = command.time_ahead_ms;
