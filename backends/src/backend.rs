@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 use crate::{
     fields::Field,
     request::{Request, Scope},
+    unsupported::Unsupported,
 };
 
 /// Does what is asked for at a path.
@@ -76,8 +77,10 @@ pub struct Endpoint {
     pub verb: Verb,
     /// Who may ask for it, beside what policies say.
     pub caller: Caller,
-    /// What it takes. Other fields are ignored with a warning.
+    /// The fields that it implements. Unknown fields are ignored with a warning that names them.
     pub fields: &'static [Field],
+    /// The fields that Vault or OpenBao accept here and that it does not implement.
+    pub unsupported: &'static [Unsupported],
     /// Whether there is something at the path already: it tells an update from a creation, which
     /// policies may grant apart. `None`: writing here acts, which is an update.
     pub exists: Option<Exists>,
@@ -99,6 +102,7 @@ impl Endpoint {
             verb,
             caller: Caller::Token,
             fields: &[],
+            unsupported: &[],
             exists: None,
             anywhere: false,
             run,

@@ -356,21 +356,6 @@ impl<'a> Body<'a> {
         }
         Ok(())
     }
-
-    /// Warns of fields that nobody asked for.
-    pub fn warning(&self, declared: &[Field]) -> Option<String> {
-        let is_known = |name: &&String| {
-            let mut declared = declared.iter();
-            declared.any(|field| field.kind == FieldKind::Others || field.name == **name)
-        };
-        let unknown = self.fields.keys().filter(|name| !is_known(name));
-        // Names that a client made up may be long, or many.
-        match unknown.count() {
-            0 => None,
-            1 => Some("a field that is unknown here was ignored".to_owned()),
-            count => Some(format!("{count} fields that are unknown here were ignored")),
-        }
-    }
 }
 
 /// What policies see of the data of a call whose endpoint takes these fields: what was sent, and what it

@@ -7,6 +7,7 @@
 mod audit;
 pub mod auth;
 pub mod aws;
+mod aws_unsupported;
 pub mod backend;
 mod credentials;
 mod ending;
@@ -34,6 +35,7 @@ mod rotation;
 mod route;
 mod secret_bytes;
 pub mod secrets;
+pub mod unsupported;
 
 #[cfg(test)]
 mod testing;

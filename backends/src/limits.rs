@@ -5,6 +5,10 @@ use tenure_core::types::limits::SECRET_DATA_BYTES_MAX;
 /// Most strings in a JSON body, keys included: each is an allocation. Well above the 1,000 that
 /// users of OpenBao run into.
 pub const JSON_STRINGS_MAX: usize = 10_000;
+/// Maximum number of ignored fields that one warning names.
+pub const IGNORED_NAMES_MAX: usize = 16;
+/// Maximum number of characters that a warning prints of each name.
+pub const IGNORED_NAME_CHARS_MAX: usize = 64;
 /// Most bytes of one number in a JSON body: numbers keep their digits, so digits are bounded.
 pub const JSON_NUMBER_BYTES_MAX: usize = 256;
 

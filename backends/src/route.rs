@@ -17,6 +17,7 @@ use crate::{
     pattern::Capture,
     question::Answers,
     request::{Page, Request, Scope},
+    unsupported,
 };
 
 /// A call on a path of a mount.
@@ -235,8 +236,9 @@ impl<'a> Target<'a> {
     ) -> Result<Planned, Refusal> {
         let body = Body::read(self.data)?;
         let found = self.found.as_ref().map_err(Refusal::clone)?;
-        let declared = found.endpoint.fields;
-        body.check(declared)?;
+        let sent = body.fields().iter().map(|(name, value)| (&**name, *value));
+        let ignored = found.endpoint.ignored_fields(sent)?;
+        body.check(found.endpoint.fields)?;
         let mut request = Request {
             scope: found.scope(context, caller),
             page,
@@ -246,9 +248,9 @@ impl<'a> Target<'a> {
             answers,
         };
         let mut reply = (found.endpoint.run)(&mut request)?;
-        if matches!(self.verb, Verb::Write | Verb::Patch) {
-            reply.warnings.extend(body.warning(declared));
-        }
+        reply
+            .warnings
+            .extend(unsupported::warning("fields", &ignored));
         Ok(Planned {
             txn: request.txn,
             reply,

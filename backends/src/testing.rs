@@ -206,6 +206,7 @@ impl TestCluster {
                 max_ttl: None,
                 token_type: RoleTokenType::default(),
                 audit: tenure_core::state::AuditedInClear::default(),
+                attributes: Default::default(),
             };
             let action = ManageMounts::Mount(new.path.clone());
             mount::mount(&authorize(context, &caller, action)?, new, random)

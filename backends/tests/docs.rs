@@ -26,8 +26,8 @@ fn the_pages_are_what_the_tables_say() {
             };
         let page = pages.entry(format!("{name}.md")).or_insert_with(|| {
             format!(
-                "# {name}\n\nMade from the table of its endpoints by `make docs`. Paths begin behind that of \
-                 the mount. What else is sent is ignored, with a warning.\n"
+                "# {name}\n\nGenerated from the endpoint table by `make docs`. Paths are relative to the \
+                 mount. Fields that are not listed are ignored with a warning that names them.\n"
             )
         });
         section(page, backend);
@@ -72,6 +72,9 @@ fn section(out: &mut String, backend: &Backend) {
             writeln!(out, "| {name} | {method} | {needs} | {help} |").unwrap();
         }
         fields(out, &backend.at(path).collect::<Vec<_>>());
+        backend
+            .at(path)
+            .for_each(|endpoint| rejected_fields(out, endpoint));
     }
 }
 
@@ -131,5 +134,27 @@ fn fields(out: &mut String, endpoints: &[&Endpoint]) {
     }
     for (row, verbs) in rows {
         writeln!(out, "{row} {} |", verbs.join(", ")).unwrap();
+    }
+}
+
+fn rejected_fields(out: &mut String, endpoint: &Endpoint) {
+    let fields = endpoint.unsupported.iter();
+    let mut rejected = fields
+        .filter_map(|field| Some((field, field.rejection?)))
+        .peekable();
+    if rejected.peek().is_some() {
+        writeln!(
+            out,
+            "\nA {} rejects these fields unless they are empty:\n",
+            endpoint.verb.name()
+        )
+        .unwrap();
+    }
+    for (field, reason) in rejected {
+        let default = field
+            .default
+            .map(|value| format!(" (`{value}` is accepted)"));
+        let (names, default) = (field.names.join("`, `"), default.unwrap_or_default());
+        writeln!(out, "- `{names}`{default}: {reason}.").unwrap();
     }
 }

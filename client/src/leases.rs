@@ -70,16 +70,24 @@ impl Client {
         Ok(())
     }
 
-    /// Ends the leases under a prefix, in one commit.
+    /// Revokes the leases under a prefix, in one commit. Without sudo on the path, only the caller's own
+    /// leases are revoked; [`Client::revoke_prefix_with_response`] reports whether that happened.
     pub async fn revoke_prefix(&self, prefix: &str) -> Result<(), Error> {
+        self.revoke_prefix_with_response(prefix).await.map(drop)
+    }
+
+    /// Revokes leases like [`Client::revoke_prefix`], and returns the server's response.
+    pub async fn revoke_prefix_with_response(
+        &self,
+        prefix: &str,
+    ) -> Result<v1::RevokePrefixResponse, Error> {
         let request = v1::RevokePrefixRequest {
             prefix: prefix.to_owned(),
             force: false,
             no_wait: false,
         };
         // A second one would end what was granted in between.
-        self.ask(Effect::Once, request).await?;
-        Ok(())
+        self.ask(Effect::Once, request).await
     }
 
     /// A page of the leases under a prefix (empty: all). `page_size` 0: the server's
@@ -144,6 +152,16 @@ impl Client {
         prefix: &str,
         by: v1::CountLeasesBy,
     ) -> Result<(u64, Vec<v1::LeaseGroup>), Error> {
+        let total = self.count_leases_with_response(prefix, by).await?;
+        Ok((total.count, total.groups))
+    }
+
+    /// Counts leases like [`Client::count_leases_by`], and also returns the server's warnings.
+    pub async fn count_leases_with_response(
+        &self,
+        prefix: &str,
+        by: v1::CountLeasesBy,
+    ) -> Result<v1::CountLeasesResponse, Error> {
         let (mut count, mut page_token) = (0u64, String::new());
         let mut groups = BTreeMap::<String, v1::LeaseGroup>::new();
         loop {
@@ -166,7 +184,12 @@ impl Client {
             if part.next_page_token.is_empty() {
                 let mut groups: Vec<_> = groups.into_values().collect();
                 groups.sort_by_key(|group| Reverse(group.count));
-                return Ok((count, groups));
+                return Ok(v1::CountLeasesResponse {
+                    count,
+                    groups,
+                    next_page_token: String::new(),
+                    warnings: part.warnings,
+                });
             }
             page_token = part.next_page_token;
         }

@@ -56,10 +56,10 @@ redacted_debug! {
     ReadRequest: (data) (path, request_id);
     ReadResponse: (data) (deleted, lease_id, lease_duration, renewable, warnings);
     WriteRequest: (data) (path, request_id);
-    WriteResponse: (data) (warnings, lease_id, lease_duration, renewable, auth);
+    WriteResponse: (data) (warnings, lease_id, lease_duration, renewable, auth, wrap_info);
     PatchRequest: (data) (path, request_id);
     PatchResponse: (data) (warnings);
-    WrapInfo: (token) (accessor, ttl, creation_time, creation_path, wrapped_accessor);
+    WrapInfo: (token) (accessor, ttl, creation_time, creation_path, wrapped_accessor, warnings);
     WrapRequest: (data) ();
     WrapResponse: (data) ();
     UnwrapRequest: (token) ();

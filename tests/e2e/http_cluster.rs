@@ -165,7 +165,8 @@ async fn elsewhere(cluster: &mut ServerCluster, active: usize) -> Outcome<()> {
         let mut http = Http::to(cluster, index, "").await?;
         let answer = http.send("PUT", path, &stays, body).await?;
         if index == active {
-            answer.must_be(204)?;
+            // With a warning about the query parameter.
+            answer.must_be(200)?;
         } else {
             let answer = answer.must_be(307)?;
             let wanted = format!("location: {leader}{path}\r\n");
@@ -234,9 +235,8 @@ fn a_lone_node_and_one_that_joins_it() {
             .ask("POST", join, &body.to_string())
             .await?
             .must_be(200)?;
-        ensure(joined.json() == json!({ "joined": true }), || {
-            joined.body.clone()
-        })?;
+        let expected = json!({ "joined": true, "warnings": ["these fields were ignored: retry"] });
+        ensure(joined.json() == expected, || joined.body.clone())?;
         for share in first.keys()?.quorum() {
             let body = json!({ "key": STANDARD.encode(share) }).to_string();
             joining

@@ -147,10 +147,10 @@ fn mounts() {
             ("POST", "sys/mounts/tune", r#"{"type":"kv"}"#, 400, ""),
         ])
         .await?;
-        let odd = r#"{"type":"kv","config":{"colour":"red"},"local":true}"#;
+        let odd = r#"{"type":"kv","config":{"colour":"red"},"shape":true}"#;
         let warned = rows.ask(("POST", "sys/mounts/odd", odd, 200, "")).await?;
         let said = warned.text("/warnings/0")?;
-        ensure(said.contains("config.colour, local"), || said.clone())?;
+        ensure(said.contains("config.colour, shape"), || said.clone())?;
         // An upgrade in place.
         rows.all(&[
             ("PUT", "odd/x", r#"{"k":"v"}"#, 204, ""),
@@ -238,7 +238,7 @@ fn a_right_in_a_mount_shows_the_mount() {
         rows.all(&[
             ("POST", "sys/mounts/kv", r#"{"type":"kv-v2"}"#, 204, ""),
             ("POST", "sys/mounts/other", r#"{"type":"generic"}"#, 204, ""),
-            ("GET", "sys/mounts/other", "", 200, r#"{"type":"kv"}"#),
+            ("GET", "sys/mounts/other", "", 200, r#"{"type":"generic"}"#),
             ("PUT", "sys/policies/acl/team", &policy, 204, ""),
         ])
         .await?;

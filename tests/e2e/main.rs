@@ -56,6 +56,7 @@ mod recipes;
 mod recover;
 mod reflection;
 mod reload;
+mod request_fields;
 mod requests;
 mod restart;
 mod sealed;

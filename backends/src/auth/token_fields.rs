@@ -14,6 +14,7 @@ use tenure_core::{
 use crate::{
     fields::{Field, FieldKind},
     request::Request,
+    unsupported::Unsupported,
 };
 
 const SERVICE: &str = "service";
@@ -111,7 +112,18 @@ pub const POLICIES: [Field; 2] = [
     ),
 ];
 
-/// All of these fields.
+/// Vault's metadata for the entity alias. Templated policies can depend on it.
+pub const ALIAS_METADATA: Unsupported = Unsupported::rejected(
+    &["alias_metadata"],
+    "logins do not copy metadata to the entity alias; set custom_metadata on the alias instead",
+);
+/// OpenBao's binding of a token to the address that logged in.
+pub const STRICTLY_BIND_IP: Unsupported = Unsupported::rejected(
+    &["token_strictly_bind_ip"],
+    "tokens cannot be bound to the login address; use token_bound_cidrs",
+)
+.with_default("false");
+
 /// How many fields describe tokens.
 pub const COUNT: usize = 14;
 

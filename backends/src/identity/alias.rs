@@ -8,7 +8,9 @@ use tenure_core::{
     types::{AliasId, EntityId},
 };
 
-use super::{CANONICAL_ID, CUSTOM_METADATA, ID, MOUNT_ACCESSOR, NAME, given, list_by, meta, pairs};
+use super::{
+    CANONICAL_ID, CUSTOM_METADATA, ENTITY_ID, ID, MOUNT_ACCESSOR, NAME, given, list_by, meta, pairs,
+};
 use crate::{
     backend::{Logins, Reply},
     json::time,
@@ -36,7 +38,8 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     let id =
         id.map(|id| AliasId::parse(&id).ok_or_else(|| Refusal::argument("id", "no alias has it")));
-    let entity = given(request, &CANONICAL_ID)?.map(|id| {
+    let entity = given(request, &CANONICAL_ID)?.or(given(request, &ENTITY_ID)?);
+    let entity = entity.map(|id| {
         EntityId::parse(&id).ok_or_else(|| Refusal::argument(CANONICAL_ID.name, "no entity has it"))
     });
     let id = id.transpose()?;

@@ -44,6 +44,11 @@ const CANONICAL_ID: Field = Field::new(
     FieldKind::Text,
     "Id of the entity that the alias belongs to; a new one if there is none.",
 );
+const ENTITY_ID: Field = Field::new(
+    "entity_id",
+    FieldKind::Text,
+    "Deprecated name of canonical_id.",
+);
 const MOUNT_ACCESSOR: Field = Field::new(
     "mount_accessor",
     FieldKind::Text,
@@ -66,7 +71,14 @@ const ALIAS_MOUNT: Field = Field::new(
     "Accessor of the alias's auth method.",
 );
 const ENTITY: &[Field] = &[NAME, ID, METADATA, POLICIES, DISABLED];
-const ALIAS: &[Field] = &[NAME, ID, CANONICAL_ID, MOUNT_ACCESSOR, CUSTOM_METADATA];
+const ALIAS: &[Field] = &[
+    NAME,
+    ID,
+    CANONICAL_ID,
+    ENTITY_ID,
+    MOUNT_ACCESSOR,
+    CUSTOM_METADATA,
+];
 
 /// The backend.
 pub static BACKEND: Backend = Backend {

@@ -113,11 +113,9 @@ impl Fields {
         is_it && self.0.remove(name).is_some()
     }
 
-    /// What nobody took, for a warning.
-    pub fn left(&self) -> Option<String> {
-        let names: Vec<_> = self.0.keys().map(String::as_str).collect();
-        let message = "these fields are not known and were ignored";
-        (!names.is_empty()).then(|| format!("{message}: {}", names.join(", ")))
+    /// Returns the name and JSON text of each field that has not been taken.
+    pub fn unused(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
     /// A text; numbers and truths become one. Empty if there is none.
@@ -276,11 +274,6 @@ impl Fields {
             .extend(rest.map(|(key, value)| (format!("{name}.{key}"), value)));
     }
 
-    /// Takes fields that mean nothing here, as long as they ask for nothing.
-    pub fn ignore(&mut self, names: &[&str]) {
-        (self.0).retain(|name, value| !says_nothing(value) || !names.contains(&name.as_str()));
-    }
-
     /// Named texts; numbers and truths become texts.
     ///
     /// # Errors
@@ -311,13 +304,6 @@ fn text(value: &str) -> Option<String> {
         "null" => Some(String::new()),
         value => super::scalar(value).map(|text| text.into_owned()),
     }
-}
-
-/// Whether a value is `null`, `false`, or holds nothing.
-fn says_nothing(value: &str) -> bool {
-    let inside = value.strip_prefix(['[', '{']);
-    let inside = inside.and_then(|rest| rest.strip_suffix([']', '}']));
-    matches!(value, "null" | "false" | "\"\"") || inside.is_some_and(|rest| rest.trim().is_empty())
 }
 
 #[cfg(test)]
@@ -459,24 +445,14 @@ mod tests {
     }
 
     #[test]
-    fn unknown_fields_are_named() {
-        let mut some = fields(r#"{"known":1,"zeta":2,"alpha":{}}"#);
-        assert!(some.text("known").is_ok());
-        let told = some.left().unwrap_or_default();
-        assert!(told.ends_with("alpha, zeta"), "{told}");
-        assert!(fields("{}").left().is_none());
-    }
-
-    #[test]
-    fn what_nobody_takes_is_told_with_its_place() {
-        let mut all = fields(r#"{"a":{"b":1,"c":"x","d":false},"e":"","f":true,"g":0}"#);
+    fn unused_fields_keep_the_name_of_their_object() {
+        let mut all = fields(r#"{"a":{"b":1,"c":"x"},"known":1,"zeta":{}}"#);
         let mut inner = all.fields("a").ok().unwrap();
         assert!(matches!(inner.integer("b"), Ok(Some(1))));
-        inner.ignore(&["c", "d"]);
         all.leave("a", inner);
-        all.ignore(&["e", "f", "g"]);
-        let left = all.left().unwrap();
-        assert!(left.ends_with(": a.c, f, g"), "{left}");
+        assert!(all.text("known").is_ok());
+        let unused: Vec<_> = all.unused().collect();
+        assert_eq!(unused, [("a.c", "\"x\""), ("zeta", "{}")]);
         assert!(fields(r#"{"a":1}"#).fields("a").is_err());
     }
 

@@ -19,6 +19,7 @@ use crate::{
     records::{self, Record},
     refusals::{NO_SUCH_PATH, NOT_FOUND},
     request::{Request, Scope},
+    unsupported::Unsupported,
 };
 
 const POLICY: Field = Field::new(
@@ -42,6 +43,11 @@ pub static BACKEND: Backend = Backend {
         Endpoint {
             fields: &[POLICY],
             exists: Some(exists),
+            unsupported: &[Unsupported::rejected(
+                &["entropy_source"],
+                "passwords are generated from the operating system's entropy",
+            )
+            .with_default("platform")],
             ..Endpoint::new(Verb::Write, "{name}", write, "Makes or replaces a policy.")
         },
         Endpoint::new(

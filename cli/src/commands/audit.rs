@@ -135,6 +135,7 @@ async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failu
         r#type: args.kind.clone(),
         description: args.description,
         options,
+        local: None,
     };
     let enabled = context
         .client(&args.common)?

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::{CommonArgs, Context};
-use crate::failure::{Failure, code};
+use crate::failure::Failure;
 
 /// Flags of `tenure delete`.
 #[derive(Args, Clone, Debug)]
@@ -19,11 +19,10 @@ pub(crate) struct DeleteArgs {
 pub(crate) async fn run(args: DeleteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let path = args.path.trim_start_matches('/');
-    client
+    let deleted = client
         .delete(path)
         .await
         .map_err(|error| Failure::call("deleting", &error))?;
     let told = format!("Success! Data deleted (if it existed) at: {path}");
-    context.console.line(&told)?;
-    Ok(code::OK)
+    context.success(&args.common, &told, &deleted.warnings)
 }

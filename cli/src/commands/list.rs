@@ -1,12 +1,14 @@
 //! `tenure list`, `tenure scan`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use tenure_client::{Client, Error};
 
 use super::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
-    output::keys_report,
+    output::{keys_report, print_warnings},
 };
 
 /// Names that are asked for at once.
@@ -52,38 +54,49 @@ pub(super) async fn show(
     common: &CommonArgs,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let keys = all(levels, client, path).await?;
+    let (keys, warnings) = all(levels, client, path).await?;
+    // The JSON and YAML of a list are an array, which cannot hold warnings.
+    print_warnings(&warnings, context.console);
+    if keys.is_empty() {
+        return Err(Failure::nothing(format!("No entries found at {path}")));
+    }
     let report = keys_report(&keys);
     common.output.show(&report, context.env, context.console)?;
     Ok(code::OK)
 }
 
-/// One page, and the token of the next one.
+/// Returns the keys of one page, the token of the next page, and the warnings.
 async fn page(
     levels: Levels,
     client: &Client,
     path: &str,
     page_token: &str,
-) -> Result<(Vec<String>, String), Error> {
+) -> Result<(Vec<String>, String, Vec<String>), Error> {
     Ok(match levels {
         Levels::One => {
             let page = client.list(path, PAGE_ROWS, page_token).await?;
-            (page.keys, page.next_page_token)
+            (page.keys, page.next_page_token, page.warnings)
         }
         Levels::All => {
             let page = client.scan(path, PAGE_ROWS, page_token).await?;
-            (page.keys, page.next_page_token)
+            (page.keys, page.next_page_token, page.warnings)
         }
     })
 }
 
-/// All that is listed, sorted.
-async fn all(levels: Levels, client: &Client, path: &str) -> Result<Vec<String>, Failure> {
+/// Returns the sorted keys and the distinct warnings of all pages.
+async fn all(
+    levels: Levels,
+    client: &Client,
+    path: &str,
+) -> Result<(Vec<String>, Vec<String>), Failure> {
+    let mut warnings = BTreeSet::new();
     let (mut keys, mut page_token) = (Vec::new(), String::new());
     loop {
         let page = page(levels, client, path, &page_token).await;
-        let (more, next) = page.map_err(|error| Failure::call("listing", &error))?;
+        let (more, next, page_warnings) = page.map_err(|error| Failure::call("listing", &error))?;
         keys.extend(more);
+        warnings.extend(page_warnings);
         if keys.len() > NAMES_MAX {
             return Err(Failure::local(format!(
                 "Error: more than {NAMES_MAX} names lie there"
@@ -92,10 +105,7 @@ async fn all(levels: Levels, client: &Client, path: &str) -> Result<Vec<String>,
         page_token = next;
         if page_token.is_empty() {
             keys.sort();
-            return match keys.is_empty() {
-                true => Err(Failure::nothing(format!("No entries found at {path}"))),
-                false => Ok(keys),
-            };
+            return Ok((keys, Vec::from_iter(warnings)));
         }
     }
 }

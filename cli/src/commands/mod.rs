@@ -184,6 +184,19 @@ impl Context<'_> {
         Ok(code::OK)
     }
 
+    /// Prints a response that has no data, and returns the exit code.
+    fn success(
+        &mut self,
+        common: &CommonArgs,
+        line: &str,
+        warnings: &[String],
+    ) -> Result<u8, Failure> {
+        common
+            .output
+            .show_success(line, warnings, self.env, self.console)?;
+        Ok(code::OK)
+    }
+
     /// A client without a token.
     fn anonymous(&self, common: &CommonArgs) -> Result<Client, Failure> {
         common.connection.anonymous(self.env)

@@ -4,10 +4,7 @@ use clap::Args;
 use tenure_client::proto::{PatchRequest, WriteResponse};
 
 use super::{CommonArgs, Context, new_request_id, write};
-use crate::{
-    data_input,
-    failure::{Failure, code},
-};
+use crate::{data_input, failure::Failure};
 
 /// Flags of `tenure patch`.
 #[derive(Args, Clone, Debug)]
@@ -36,24 +33,16 @@ pub(crate) async fn run(args: PatchArgs, context: &mut Context<'_>) -> Result<u8
         })
         .await
         .map_err(|error| Failure::call("patching", &error))?;
-    if patched.data.is_empty() && args.common.output.field.is_none() {
-        for warning in &patched.warnings {
-            context.console.error(&format!("WARNING! {warning}"));
-        }
-        context
-            .console
-            .line(&format!("Success! Data written to: {path}"))?;
-        return Ok(code::OK);
-    }
     let answer = WriteResponse {
         data: patched.data,
         warnings: patched.warnings,
         ..WriteResponse::default()
     };
-    write::show(
+    write::report(
         answer,
+        path,
         client.last_request_id(),
-        &args.common.output,
+        &args.common,
         context,
     )
 }

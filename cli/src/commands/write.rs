@@ -1,13 +1,13 @@
 //! `tenure write`.
 
 use clap::Args;
-use tenure_client::proto::{Auth, ReadResponse, WriteRequest, WriteResponse};
+use tenure_client::proto::{Auth, ReadResponse, WrapInfo, WriteRequest, WriteResponse};
 
 use super::{CommonArgs, Context, new_request_id};
 use crate::{
     data_input,
     failure::{Failure, code},
-    output::{OutputArgs, auth_report, data_report, granted_report, leased_report},
+    output::{OutputArgs, auth_report, data_report, granted_report, leased_report, wrapped_report},
 };
 
 /// Flags of `tenure write`.
@@ -53,25 +53,35 @@ pub(crate) async fn run(args: WriteArgs, context: &mut Context<'_>) -> Result<u8
         })
         .await
         .map_err(|error| Failure::call("writing", &error))?;
-    let nothing = written.data.is_empty() && args.common.output.field.is_none();
-    if nothing && written.auth.is_none() && written.lease_id.is_empty() {
-        for warning in &written.warnings {
-            context.console.error(&format!("WARNING! {warning}"));
-        }
-        context
-            .console
-            .line(&format!("Success! Data written to: {path}"))?;
-        return Ok(code::OK);
-    }
-    show(
+    report(
         written,
+        path,
         client.last_request_id(),
-        &args.common.output,
+        &args.common,
         context,
     )
 }
 
-/// Shows what was answered: a token, a lease, or data.
+/// Prints the response to a write or patch of `path`.
+pub(super) fn report(
+    written: WriteResponse,
+    path: &str,
+    request_id: Option<String>,
+    common: &CommonArgs,
+    context: &mut Context<'_>,
+) -> Result<u8, Failure> {
+    let is_empty = written.data.is_empty()
+        && written.lease_id.is_empty()
+        && written.auth.is_none()
+        && written.wrap_info.is_none();
+    if is_empty && common.output.field.is_none() {
+        let line = format!("Success! Data written to: {path}");
+        return context.success(common, &line, &written.warnings);
+    }
+    show(written, request_id, &common.output, context)
+}
+
+/// Prints a response: a wrapping token, a token, a lease, or data.
 pub(super) fn show(
     answer: WriteResponse,
     request_id: Option<String>,
@@ -79,7 +89,13 @@ pub(super) fn show(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     let (env, console) = (context.env, &mut *context.console);
-    if let Some(auth) = answer.auth {
+    if let Some(info) = answer.wrap_info {
+        let info = WrapInfo {
+            warnings: answer.warnings,
+            ..info
+        };
+        output.show(&wrapped_report(info), env, console)?;
+    } else if let Some(auth) = answer.auth {
         let auth = Auth {
             warnings: [auth.warnings, answer.warnings].concat(),
             ..auth
@@ -108,6 +124,11 @@ pub(super) fn show(
         let life = answer.lease_duration;
         let report = data_report(&answer.data, life, answer.warnings, request_id)?;
         output.show(&report, env, console)?;
+    }
+    // A status below 400 is the caller's own choice (partial_failure_response_code).
+    if answer.partial_status >= 400 {
+        console.error("Error: some items of the batch failed; see \"error\" in batch_results");
+        return Ok(code::REFUSED);
     }
     Ok(code::OK)
 }

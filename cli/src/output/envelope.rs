@@ -73,11 +73,16 @@ impl<A> Envelope<(), A> {
 
 impl Envelope<(), ()> {
     /// In the place of an answer that is wrapped: where it waits.
-    pub(crate) fn wrapped(info: Value) -> Self {
+    pub(crate) fn wrapped(info: Value, warnings: &[String]) -> Self {
         Self {
             wrap_info: Some(info),
-            ..Self::empty()
+            ..Self::warnings(warnings)
         }
+    }
+
+    /// Returns a response that has only warnings.
+    pub(crate) fn warnings(warnings: &[String]) -> Self {
+        Self::empty().with_life(0, warnings)
     }
 
     /// An answer that hands a lease out.

@@ -86,11 +86,30 @@ impl OutputArgs {
     ) -> Result<(), Failure> {
         let format = self.format(env)?;
         // JSON and YAML hold the warnings themselves.
-        if (format == Format::Table || self.field.is_some()) && !report.warnings.is_empty() {
-            console.error(&warnings(&report.warnings));
+        if format == Format::Table || self.field.is_some() {
+            print_warnings(&report.warnings, console);
         }
         let text = self.render(report, format, console.is_terminal())?;
         console.print(&text)
+    }
+
+    /// Prints a response that has no data: the `success` line, or in JSON and YAML the response's
+    /// warnings, if it has any.
+    pub(crate) fn show_success(
+        &self,
+        success: &str,
+        warnings: &[String],
+        env: &Env,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        if warnings.is_empty() || self.field.is_some() || self.format(env)? == Format::Table {
+            for warning in warnings {
+                console.error(&format!("WARNING! {warning}"));
+            }
+            return console.line(success);
+        }
+        let report = Report::flat(String::new(), Envelope::warnings(warnings))?;
+        self.show(&report, env, console)
     }
 
     fn render<D: Serialize, F: Named>(
@@ -188,14 +207,18 @@ pub(crate) fn plain(value: &Value) -> String {
     Answer::from(value).plain()
 }
 
-fn warnings(warnings: &[String]) -> String {
+/// Prints the server's warnings, if there are any, to standard error.
+pub(crate) fn print_warnings(warnings: &[String], console: &mut Console) {
+    if warnings.is_empty() {
+        return;
+    }
     let mut text = "WARNING! The following warnings were returned from Tenure:\n".to_owned();
     for warning in warnings {
         text.push_str("\n  * ");
         text.push_str(warning);
     }
     text.push('\n');
-    text
+    console.error(&text);
 }
 
 /// A timestamp as RFC 3339.

@@ -67,6 +67,14 @@ pub(crate) fn leased_report(
     let lease = lease.map(|(key, value)| (key.to_owned(), value));
     let mut report = data_report(&read.data, None, read.warnings, request_id)?;
     report.table = key_values(&[lease.to_vec(), rows(&report.fields)].concat());
+    // For `-field`. A field of the secret with the same name comes later, and so takes precedence.
+    let lease = [
+        ("lease_id", json!(read.lease_id)),
+        ("lease_duration", json!(seconds)),
+        ("lease_renewable", json!(read.renewable)),
+    ];
+    let lease = lease.map(|(name, value)| (name.to_owned(), Answer::from(&value)));
+    report.fields.0.splice(..0, lease);
     report.document = (report.document).on_lease(read.lease_id, seconds, read.renewable);
     Ok(report)
 }
@@ -139,15 +147,33 @@ pub(crate) fn mounts_report(
             "accessor": mount.accessor,
             "config": {
                 "default_lease_ttl": lifetimes(mount)[0],
+                "force_no_cache": mount.force_no_cache,
                 "max_lease_ttl": lifetimes(mount)[1],
             },
             "description": mount.description,
+            "external_entropy_access": mount.external_entropy_access,
+            "local": mount.local,
             "options": options,
+            "seal_wrap": mount.seal_wrap,
             "type": mount.r#type,
             "uuid": mount.uuid,
         });
         if let Some(kind) = kind_of_tokens(mount) {
             shown["config"]["token_type"] = kind.into();
+        }
+        if !mount.listing_visibility.is_empty() {
+            shown["config"]["listing_visibility"] = json!(mount.listing_visibility);
+        }
+        for (field, names) in [
+            (
+                "passthrough_request_headers",
+                &mount.passthrough_request_headers,
+            ),
+            ("allowed_response_headers", &mount.allowed_response_headers),
+        ] {
+            if !names.is_empty() {
+                shown["config"][field] = json!(names);
+            }
         }
         (mount.path.clone(), shown)
     });
@@ -200,6 +226,8 @@ fn cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, String)
     cells.push(("Description", or_none(&mount.description)));
     if detailed {
         cells.push(("UUID", mount.uuid.clone()));
+        cells.push(("Local", mount.local.to_string()));
+        cells.push(("Seal Wrap", mount.seal_wrap.to_string()));
     }
     cells
 }

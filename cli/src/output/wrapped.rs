@@ -32,19 +32,22 @@ pub(crate) fn wrapped_report(info: proto::WrapInfo) -> Report<Envelope<(), ()>> 
     let rows: Vec<_> = rows
         .map(|(name, value)| (format!("{name}:"), value.clone()))
         .collect();
-    let document = Envelope::wrapped(json!({
-        "token": info.token,
-        "accessor": info.accessor,
-        "ttl": seconds,
-        "creation_time": created,
-        "creation_path": info.creation_path,
-        "wrapped_accessor": info.wrapped_accessor,
-    }));
+    let document = Envelope::wrapped(
+        json!({
+            "token": info.token,
+            "accessor": info.accessor,
+            "ttl": seconds,
+            "creation_time": created,
+            "creation_path": info.creation_path,
+            "wrapped_accessor": info.wrapped_accessor,
+        }),
+        &info.warnings,
+    );
     Report {
         table: key_values(&rows),
         document,
         fields,
-        warnings: Vec::new(),
+        warnings: info.warnings,
     }
 }
 
@@ -66,7 +69,7 @@ mod tests {
                 nanos: 0,
             }),
             creation_path: "secret/data/a".into(),
-            wrapped_accessor: String::new(),
+            ..proto::WrapInfo::default()
         });
         assert_eq!(
             report.table,

@@ -978,7 +978,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         let under = format!("{prefix}/");
         state.leases.retain(|id, _| !id.starts_with(&under));
         state.last_prefix = Some(prefix);
-        Ok(Response::new(v1::RevokePrefixResponse {}))
+        Ok(Response::new(v1::RevokePrefixResponse::default()))
     }
 
     /// Two a page.
@@ -1002,6 +1002,7 @@ impl v1::lease_service_server::LeaseService for Fake {
             leases: leases.collect(),
             next_page_token,
             revision: 1,
+            warnings: Vec::new(),
         }))
     }
 
@@ -1017,6 +1018,7 @@ impl v1::lease_service_server::LeaseService for Fake {
             count: page.len() as u64,
             next_page_token,
             groups: Vec::new(),
+            warnings: Vec::new(),
         }))
     }
 

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::{
     barrier::NameHash,
-    state::{AuditedInClear, MountRecord, ReadError, RoleTokenType, TokenTuning, View},
+    state::{
+        AuditedInClear, MountAttributes, MountRecord, ReadError, RoleTokenType, TokenTuning, View,
+    },
     token::tuning,
     types::{MountId, Path, UnixMillis},
 };
@@ -56,6 +58,7 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
         moved_from: None,
         user_lockout: None,
         audit: AuditedInClear::default(),
+        attributes: MountAttributes::default(),
         closing: false,
     })
 }

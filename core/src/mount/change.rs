@@ -5,14 +5,15 @@ use std::{collections::BTreeMap, mem, num::NonZeroU32};
 
 use super::{
     Kind, ManageMounts, MountError, MountInfo, MountPrecondition,
+    attributes::{AttributesChange, storable_attributes},
     table::{MountTable, is_built_in, is_reserved},
 };
 use crate::{
     lease::{self, credential},
     random::{Random, array},
     state::{
-        AuditedInClear, BackendRows, KvConfigs, KvMetadatas, KvVersions, MountRecord,
-        RoleTokenType, SecretNames, Secrets, Txn, UserLockout, range_of,
+        AuditedInClear, BackendRows, KvConfigs, KvMetadatas, KvVersions, MountAttributes,
+        MountRecord, RoleTokenType, SecretNames, Secrets, Txn, UserLockout, range_of,
     },
     token::{Context, Permit, Plan, TokenError, revoke_path},
     types::{
@@ -48,6 +49,8 @@ pub struct NewMount {
     pub token_type: RoleTokenType,
     /// What audits show in clear of its calls.
     pub audit: AuditedInClear,
+    /// Settings that are only stored and returned.
+    pub attributes: MountAttributes,
 }
 
 /// What is to become of a mount; `None` leaves it as it is.
@@ -69,6 +72,8 @@ pub struct Change {
     pub audit_request: Option<Vec<String>>,
     /// The same of answers.
     pub audit_response: Option<Vec<String>>,
+    /// Settings that are only stored and returned.
+    pub attributes: AttributesChange,
 }
 
 /// What is to become of the rules by which an auth method locks names; `None` leaves them as they are, an inner
@@ -127,6 +132,7 @@ pub fn mount(
         moved_from: None,
         user_lockout: None,
         audit: new.audit,
+        attributes: storable_attributes(context.view, new.attributes)?,
         closing: false,
     };
     check(&record, context.ttl.max_ttl())?;
@@ -266,6 +272,8 @@ pub fn tune(
             .audit_request
             .unwrap_or(mem::take(&mut audit.request));
         audit.response = (change.audit_response).unwrap_or(mem::take(&mut audit.response));
+        let attributes = change.attributes.apply(mem::take(&mut record.attributes));
+        record.attributes = storable_attributes(context.view, attributes)?;
         let version = record.version();
         record.options.extend(change.options);
         check(record, context.ttl.max_ttl())?;

@@ -3,6 +3,7 @@
 //! mount's data without a look.
 
 mod action;
+mod attributes;
 mod built_in;
 mod change;
 mod error;
@@ -12,6 +13,7 @@ mod route;
 mod table;
 
 pub use action::{ManageMounts, UseSecrets};
+pub use attributes::AttributesChange;
 pub use built_in::{PASSWORD_POLICIES, built_in_id};
 pub use change::{
     Change, LockoutChange, NewMount, finish, mount, remount, tune, unmount, waits_for_credentials,

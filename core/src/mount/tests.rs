@@ -1,5 +1,7 @@
 //! The rules of mounts: scenes with one point each.
 
+mod attributes;
+
 use super::{built_in::BUILT_IN, *};
 use crate::{
     random::Random,
@@ -26,6 +28,7 @@ fn kv(at: &str) -> NewMount {
         max_ttl: None,
         token_type: RoleTokenType::default(),
         audit: AuditedInClear::default(),
+        attributes: Default::default(),
     }
 }
 

@@ -142,7 +142,7 @@ pub use lease_by_token::LeasesByToken;
 pub use lease_quota_ended::{LeaseQuotaEndedRecord, LeaseQuotasEnded, Search};
 pub use lease_quota_made::LeaseQuotasMade;
 pub use lease_quotas::{LeaseQuotaRecord, LeaseQuotas, LeaseQuotasRecord};
-pub use mount::{AuditedInClear, MountRecord, Mounts, UserLockout};
+pub use mount::{AuditedInClear, MountAttributes, MountRecord, Mounts, UserLockout};
 pub use orphan_marker::OrphanMarkers;
 pub use policy::{Policies, PolicyRecord};
 pub use prefix_tombstone::PrefixTombstones;

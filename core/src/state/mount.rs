@@ -52,6 +52,59 @@ pub struct MountRecord {
     pub closing: bool,
     /// What audits show in clear of its calls.
     pub audit: AuditedInClear,
+    /// Settings that are only stored and returned.
+    pub attributes: MountAttributes,
+}
+
+/// Vault mount settings that have no effect in Tenure. They are stored because Terraform replaces a
+/// mount, and so deletes its secrets, when some of them read back differently.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MountAttributes {
+    /// Vault's additional encryption by the seal.
+    pub seal_wrap: bool,
+    /// Vault's exclusion from replication to other clusters.
+    pub local: bool,
+    /// Vault's entropy augmentation.
+    pub external_entropy_access: bool,
+    /// Vault's switch for its storage cache.
+    pub force_no_cache: bool,
+    /// Whether Vault's UI lists the mount before login: "hidden", "unauth" or empty.
+    pub listing_visibility: String,
+    /// Request headers that Vault passes to a plugin.
+    pub passthrough_request_headers: Vec<String>,
+    /// Response headers that Vault lets a plugin set.
+    pub allowed_response_headers: Vec<String>,
+    /// Whether the mount was requested with the type "generic", the old name of kv.
+    pub generic_alias: bool,
+}
+
+impl MountAttributes {
+    /// Returns `None` for the defaults, so that such a mount has the layout of cluster version 1.
+    fn to_proto(&self) -> Option<proto::MountAttributes> {
+        (*self != Self::default()).then(|| proto::MountAttributes {
+            seal_wrap: self.seal_wrap,
+            local: self.local,
+            external_entropy_access: self.external_entropy_access,
+            force_no_cache: self.force_no_cache,
+            listing_visibility: self.listing_visibility.clone(),
+            passthrough_request_headers: self.passthrough_request_headers.clone(),
+            allowed_response_headers: self.allowed_response_headers.clone(),
+            generic_alias: self.generic_alias,
+        })
+    }
+
+    fn from_proto(stored: proto::MountAttributes) -> Self {
+        Self {
+            seal_wrap: stored.seal_wrap,
+            local: stored.local,
+            external_entropy_access: stored.external_entropy_access,
+            force_no_cache: stored.force_no_cache,
+            listing_visibility: stored.listing_visibility,
+            passthrough_request_headers: stored.passthrough_request_headers,
+            allowed_response_headers: stored.allowed_response_headers,
+            generic_alias: stored.generic_alias,
+        }
+    }
 }
 
 /// Fields of calls on the paths of a mount whose values stand in clear in audit records, by their names.
@@ -132,6 +185,7 @@ impl Table for Mounts {
             }),
             audit_request_keys: mount.audit.request.clone(),
             audit_response_keys: mount.audit.response.clone(),
+            attributes: mount.attributes.to_proto(),
             closing: mount.closing,
         });
         let plain = proto::Mounts {
@@ -190,6 +244,7 @@ impl Table for Mounts {
                     request: mount.audit_request_keys,
                     response: mount.audit_response_keys,
                 },
+                attributes: MountAttributes::from_proto(mount.attributes.unwrap_or_default()),
                 closing: mount.closing,
             })
         };

@@ -136,6 +136,8 @@ pub const MOUNT_OPTIONS_BYTES_MAX: usize = 1024;
 
 /// Most bytes of the names of fields that audits show in clear of a mount's requests, and of its answers.
 pub const MOUNT_AUDIT_KEYS_BYTES_MAX: usize = 1024;
+/// Maximum size of each list of header names that a mount stores.
+pub const MOUNT_HEADERS_BYTES_MAX: usize = 256;
 /// Most headers that audit records show.
 pub const AUDITED_HEADERS_MAX: usize = 32;
 /// Longest name of such a header.

@@ -42,6 +42,8 @@ pub struct AuditDevice {
     pub hmac_accessor: bool,
     /// What each line begins with.
     pub prefix: String,
+    /// Vault's `local` flag, if a request set it. It has no effect.
+    pub local: Option<bool>,
 }
 
 impl AuditDevice {
@@ -78,6 +80,7 @@ impl AuditDevice {
             file: None,
             hmac_accessor: true,
             prefix: String::new(),
+            local: None,
             options: BTreeMap::new(),
         };
         let mut file = "";

@@ -38,6 +38,7 @@ impl Call for v1::ListAuditDevicesRequest {
                 r#type: device.kind,
                 description: device.description,
                 options: device.options.into_iter().collect(),
+                local: device.local,
             });
             Ok(Some(v1::ListAuditDevicesResponse {
                 devices: devices.collect(),
@@ -70,7 +71,12 @@ impl Call for v1::EnableAuditDeviceRequest {
             );
             let device = device
                 .map_err(|(what, problem)| Error::invalid_argument(format!("{what}: {problem}")))?;
-            audit.enable(device).await?;
+            audit
+                .enable(AuditDevice {
+                    local: asked.local,
+                    ..device
+                })
+                .await?;
             Ok(None)
         }))
     }

@@ -186,7 +186,10 @@ impl Call for v1::RevokePrefixRequest {
         }
         Ok(Planned {
             txn: plan.txn,
-            answer: v1::RevokePrefixResponse {},
+            answer: v1::RevokePrefixResponse {
+                own_leases_only: !permit.has_sudo(),
+                warnings: own_leases_warning(!permit.has_sudo(), "revoked"),
+            },
         })
     }
 }
@@ -222,6 +225,7 @@ impl Call for v1::ListLeasesRequest {
             leases: page.leases.into_iter().map(summary).collect(),
             next_page_token: page_token(page.next.as_ref().map(NameChain::as_bytes)),
             revision: scope.context.view.revision(),
+            warnings: own_leases_warning(!permit.has_sudo() && !self.readable, "listed"),
         }))
     }
 
@@ -317,6 +321,7 @@ impl Call for v1::CountLeasesRequest {
             count: counted.count,
             next_page_token: page_token(counted.next.as_ref().map(NameChain::as_bytes)),
             groups: groups.collect(),
+            warnings: own_leases_warning(!permit.has_sudo(), "counted"),
         }))
     }
 
@@ -343,6 +348,14 @@ impl Call for v1::CountLeasesRequest {
         // Without groups a count is one row, however much it counts.
         answer.groups.len().max(1)
     }
+}
+
+/// Returns the warning for a request that covered only the caller's leases. It does not depend on whether
+/// other tokens have leases, which the caller may not learn.
+fn own_leases_warning(own_leases_only: bool, done: &str) -> Vec<String> {
+    Vec::from_iter(own_leases_only.then(|| {
+        format!("only the caller's own leases were {done}; including other tokens' leases requires sudo on this path")
+    }))
 }
 
 /// If leases under a path are on credentials in other systems, the call waits until what it ends is gone there, too.
@@ -375,6 +388,7 @@ fn irrevocable(
         leases: leases.collect(),
         next_page_token: irrevocable_token(page.next.as_ref()),
         revision: permit.context().view.revision(),
+        warnings: Vec::new(),
     }))
 }
 
@@ -397,6 +411,7 @@ fn count_irrevocable(
         count: page.leases.len() as u64,
         next_page_token: irrevocable_token(page.next.as_ref()),
         groups: groups.collect(),
+        warnings: Vec::new(),
     }))
 }
 

@@ -9,8 +9,11 @@ use tenure_backends::{
 };
 use tenure_core::{
     lease::credential::EndOf,
-    mount::{self, Change, Kind, LockoutChange, ManageMounts, MountError, MountInfo, NewMount},
-    state::{AuditedInClear, UserLockout},
+    mount::{
+        self, AttributesChange, Change, Kind, LockoutChange, ManageMounts, MountError, MountInfo,
+        NewMount,
+    },
+    state::{AuditedInClear, MountAttributes, UserLockout},
     token::{Permit, authorize},
     types::{MountId, Path, Ttl},
 };
@@ -25,6 +28,9 @@ use crate::{
     pipeline::{Access, Call, Planned, Scope, run_blocking},
     random::SystemRandom,
 };
+
+/// The old name of kv, which clients still send.
+const GENERIC: &str = "generic";
 
 impl Call for v1::MountRequest {
     const ACCESS: Access = Access::Write;
@@ -55,6 +61,16 @@ impl Call for v1::MountRequest {
             audit: AuditedInClear {
                 request: self.audit_non_hmac_request_keys.clone(),
                 response: self.audit_non_hmac_response_keys.clone(),
+            },
+            attributes: MountAttributes {
+                seal_wrap: self.seal_wrap,
+                local: self.local,
+                external_entropy_access: self.external_entropy_access,
+                force_no_cache: self.force_no_cache,
+                listing_visibility: self.listing_visibility.clone(),
+                passthrough_request_headers: self.passthrough_request_headers.clone(),
+                allowed_response_headers: self.allowed_response_headers.clone(),
+                generic_alias: self.r#type == GENERIC,
             },
         };
         let plan = mount::mount(permit, new, &mut SystemRandom)?;
@@ -127,6 +143,14 @@ impl Call for v1::TuneMountRequest {
                 .transpose()?,
             audit_request: audit_keys(&self.audit_non_hmac_request_keys),
             audit_response: audit_keys(&self.audit_non_hmac_response_keys),
+            attributes: AttributesChange {
+                seal_wrap: self.seal_wrap,
+                local: self.local,
+                external_entropy_access: self.external_entropy_access,
+                listing_visibility: self.listing_visibility.clone(),
+                passthrough_request_headers: texts(&self.passthrough_request_headers),
+                allowed_response_headers: texts(&self.allowed_response_headers),
+            },
         };
         let plan = mount::tune(permit, &path, change, &mut SystemRandom)?;
         Ok(Planned {
@@ -293,6 +317,10 @@ fn audit_keys(asked: &Option<v1::AuditKeys>) -> Option<Vec<String>> {
     asked.as_ref().map(|asked| asked.keys.clone())
 }
 
+fn texts(asked: &Option<v1::Texts>) -> Option<Vec<String>> {
+    asked.as_ref().map(|asked| asked.values.clone())
+}
+
 fn lockout_change(asked: &v1::UserLockoutConfig) -> Result<LockoutChange, Error> {
     Ok(LockoutChange {
         disabled: asked.lockout_disable,
@@ -322,8 +350,7 @@ fn backend(
     let mut options = asked.options.clone();
     let (name, version) = match asked.r#type.rsplit_once("-v") {
         Some((name, version)) => (name, Some(version)),
-        // The older name of kv, which clients still send.
-        None if kind == Kind::Secrets && asked.r#type == "generic" => ("kv", None),
+        None if kind == Kind::Secrets && asked.r#type == GENERIC => ("kv", None),
         None => (asked.r#type.as_str(), None),
     };
     if let Some(version) = version
@@ -344,6 +371,7 @@ fn info(info: MountInfo) -> v1::MountInfo {
         Kind::Auth => token_type(mount.token_type).into(),
         Kind::Secrets => v1::RoleTokenType::Unspecified.into(),
     };
+    let attributes = mount.attributes;
     v1::MountInfo {
         path: format!("{}/", mount.path.as_str()),
         r#type: mount.backend,
@@ -367,5 +395,16 @@ fn info(info: MountInfo) -> v1::MountInfo {
         user_lockout_config: mount.user_lockout.map(lockout),
         audit_non_hmac_request_keys: mount.audit.request,
         audit_non_hmac_response_keys: mount.audit.response,
+        seal_wrap: attributes.seal_wrap,
+        local: attributes.local,
+        external_entropy_access: attributes.external_entropy_access,
+        force_no_cache: attributes.force_no_cache,
+        listing_visibility: attributes.listing_visibility,
+        passthrough_request_headers: attributes.passthrough_request_headers,
+        allowed_response_headers: attributes.allowed_response_headers,
+        type_alias: match attributes.generic_alias {
+            true => GENERIC.to_owned(),
+            false => String::new(),
+        },
     }
 }

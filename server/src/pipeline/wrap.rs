@@ -217,6 +217,7 @@ pub fn wrap_info(made: Wrapped) -> v1::WrapInfo {
         creation_time: Some(timestamp(made.info.creation_time)),
         creation_path: made.info.creation_path,
         wrapped_accessor: String::new(),
+        warnings: Vec::new(),
     }
 }
 

@@ -45,6 +45,7 @@ pub static BACKEND: Backend = Backend {
                 &role::FIELDS,
             ),
             exists: Some(role::exists),
+            unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
             ..Endpoint::new(
                 Verb::Write,
                 "role/{role_name}",

@@ -171,7 +171,8 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
     let within = |field: &Field, outer: &Cidrs| {
         let networks = request.networks(field)?.unwrap_or_default();
         match role::is_within(&networks, outer) {
-            true => Ok(networks.texts().collect()),
+            // Stored as written: Terraform replaces a secret ID whose networks read back differently.
+            true => Ok(request.texts(field)?.unwrap_or_default()),
             false => Err(Refusal::argument(
                 field.name,
                 "not within the networks of the role",

@@ -10,9 +10,59 @@ mod tests;
 
 use crate::{
     auth::token_fields,
+    aws_unsupported::{
+        AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
+    },
     backend::{Backend, Caller, Endpoint, Kind, Logins, Verb},
     refusals::{LOGIN_DENIED, NO_SUCH_PATH},
+    unsupported::Unsupported,
 };
+
+const NO_EC2: &str =
+    "EC2 instances cannot log in or be inferred; use auth_type iam with bound_iam_principal_arn";
+
+const UNSUPPORTED_IN_CONFIG: &[Unsupported] = &[
+    WORKLOAD_IDENTITY,
+    IDENTITY_TOKEN_TTL,
+    AUTOMATED_ROTATION,
+    DISABLE_AUTOMATED_ROTATION,
+    Unsupported::rejected(
+        &["use_sts_region_from_client"],
+        "logins are always verified at the configured STS endpoint",
+    )
+    .with_default("false"),
+    // The EC2 endpoint, which is never called.
+    Unsupported::ignored(&["endpoint"]),
+];
+const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
+    Unsupported::rejected(
+        &[
+            "bound_account_id",
+            "bound_ami_id",
+            "bound_ec2_instance_id",
+            "bound_iam_instance_profile_arn",
+            "bound_iam_role_arn",
+            "bound_region",
+            "bound_subnet_id",
+            "bound_vpc_id",
+            "inferred_aws_region",
+            "inferred_entity_type",
+            "role_tag",
+        ],
+        NO_EC2,
+    ),
+    Unsupported::rejected(
+        &["allow_instance_migration", "disallow_reauthentication"],
+        NO_EC2,
+    )
+    .with_default("false"),
+    token_fields::ALIAS_METADATA,
+    token_fields::STRICTLY_BIND_IP,
+];
+const UNSUPPORTED_IN_LOGIN: &[Unsupported] = &[
+    Unsupported::rejected(&["identity", "pkcs7", "signature"], NO_EC2),
+    Unsupported::ignored(&["nonce"]),
+];
 
 /// The auth method.
 pub static BACKEND: Backend = Backend {
@@ -32,6 +82,7 @@ pub static BACKEND: Backend = Backend {
         Endpoint {
             fields: config::FIELDS,
             exists: Some(config::exists),
+            unsupported: UNSUPPORTED_IN_CONFIG,
             ..Endpoint::new(
                 Verb::Write,
                 "config/client",
@@ -63,6 +114,7 @@ pub static BACKEND: Backend = Backend {
                 role::FIELDS,
             ),
             exists: Some(role::exists),
+            unsupported: UNSUPPORTED_IN_ROLE,
             ..Endpoint::new(
                 Verb::Write,
                 "role/{name}",
@@ -79,6 +131,7 @@ pub static BACKEND: Backend = Backend {
         Endpoint {
             fields: login::FIELDS,
             caller: Caller::Anybody,
+            unsupported: UNSUPPORTED_IN_LOGIN,
             ..Endpoint::new(
                 Verb::Write,
                 "login",

@@ -55,6 +55,7 @@ pub static BACKEND: Backend = Backend {
             fields: &token_fields::behind::<{ config::FIELDS.len() + token_fields::COUNT }>(
                 &config::FIELDS,
             ),
+            unsupported: &[token_fields::ALIAS_METADATA, token_fields::STRICTLY_BIND_IP],
             ..Endpoint::new(
                 Verb::Write,
                 "config",

@@ -25,6 +25,7 @@ use crate::{
     fields::{Field, FieldKind},
     refusals::{LOGIN_DENIED, NO_SUCH_PATH, NOT_CONFIGURED},
     request::Request,
+    unsupported::Unsupported,
 };
 
 const ROLE: Field = Field::new("role", FieldKind::Text, "The role to log in for.").required();
@@ -35,6 +36,15 @@ const JWT: Field = Field::new(
 )
 .required()
 .secret();
+const ANNOTATIONS: Unsupported = Unsupported::rejected(
+    &["use_annotations_as_alias_metadata"],
+    "service account annotations are not read",
+)
+.with_default("false");
+const NAMESPACE_SELECTOR: Unsupported = Unsupported::rejected(
+    &["bound_service_account_namespace_selector"],
+    "namespace labels are not read; list the namespaces in bound_service_account_namespaces",
+);
 
 /// The auth method.
 pub static BACKEND: Backend = Backend {
@@ -53,6 +63,7 @@ pub static BACKEND: Backend = Backend {
         ),
         Endpoint {
             fields: config::FIELDS,
+            unsupported: &[ANNOTATIONS],
             ..Endpoint::new(
                 Verb::Write,
                 "config",
@@ -77,6 +88,11 @@ pub static BACKEND: Backend = Backend {
                 &role::FIELDS,
             ),
             exists: Some(role::exists),
+            unsupported: &[
+                NAMESPACE_SELECTOR,
+                token_fields::ALIAS_METADATA,
+                token_fields::STRICTLY_BIND_IP,
+            ],
             ..Endpoint::new(
                 Verb::Write,
                 "role/{name}",

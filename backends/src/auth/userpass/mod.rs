@@ -19,9 +19,14 @@ use crate::{
     records::Record,
     refusals::{NO_SUCH_PATH, NOT_FOUND, wrong_credentials},
     request::{Request, Scope},
+    unsupported::Unsupported,
 };
 
 const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.").secret();
+const PASSWORD_HASH: Unsupported = Unsupported::rejected(
+    &["password_hash"],
+    "bcrypt hashes cannot be imported; send password instead",
+);
 
 /// The auth method.
 pub static BACKEND: Backend = Backend {
@@ -42,6 +47,11 @@ pub static BACKEND: Backend = Backend {
         ),
         Endpoint {
             fields: &token_fields::behind::<{ 1 + token_fields::COUNT }>(&[PASSWORD]),
+            unsupported: &[
+                PASSWORD_HASH,
+                token_fields::ALIAS_METADATA,
+                token_fields::STRICTLY_BIND_IP,
+            ],
             exists: Some(exists),
             ..Endpoint::new(
                 Verb::Write,
@@ -58,6 +68,7 @@ pub static BACKEND: Backend = Backend {
         ),
         Endpoint {
             fields: &[PASSWORD.required()],
+            unsupported: &[PASSWORD_HASH],
             ..Endpoint::new(
                 Verb::Write,
                 "users/{name}/password",

@@ -9,8 +9,12 @@ mod rotation;
 mod tests;
 
 use crate::{
+    aws_unsupported::{
+        AUTOMATED_ROTATION, DISABLE_AUTOMATED_ROTATION, IDENTITY_TOKEN_TTL, WORKLOAD_IDENTITY,
+    },
     backend::{Backend, Endpoint, Kind, Verb},
     refusals::NO_SUCH_PATH,
+    unsupported::Unsupported,
 };
 
 pub(crate) use self::creds::end;
@@ -22,6 +26,18 @@ pub(crate) mod settings {
         change_region, retries, shown_retries,
     };
 }
+
+const UNSUPPORTED_IN_CONFIG: &[Unsupported] = &[
+    WORKLOAD_IDENTITY,
+    IDENTITY_TOKEN_TTL,
+    AUTOMATED_ROTATION,
+    DISABLE_AUTOMATED_ROTATION,
+    Unsupported::ignored(&["sts_fallback_endpoints", "sts_fallback_regions"]),
+];
+const UNSUPPORTED_IN_ROLE: &[Unsupported] = &[
+    Unsupported::rejected(&["arn"], "use role_arns or policy_arns"),
+    Unsupported::rejected(&["policy"], "use policy_document"),
+];
 
 /// The engine.
 pub static BACKEND: Backend = Backend {
@@ -40,6 +56,7 @@ pub static BACKEND: Backend = Backend {
         ),
         Endpoint {
             fields: config::ROOT_FIELDS,
+            unsupported: UNSUPPORTED_IN_CONFIG,
             ..Endpoint::new(
                 Verb::Write,
                 "config/root",
@@ -78,6 +95,7 @@ pub static BACKEND: Backend = Backend {
         Endpoint {
             fields: role::FIELDS,
             exists: Some(role::exists),
+            unsupported: UNSUPPORTED_IN_ROLE,
             ..Endpoint::new(
                 Verb::Write,
                 "roles/{name}",

@@ -28,6 +28,11 @@ use crate::{
 
 pub(super) const BACKUP: Field =
     Field::new("backup", FieldKind::Text, "What backup answered.").secret();
+pub(super) const NAME: Field = Field::new(
+    "name",
+    FieldKind::Text,
+    "Name of the restored key. Defaults to the name in the backup; a name in the path takes precedence.",
+);
 pub(super) const FORCE: Field = Field::new(
     "force",
     FieldKind::Bool,
@@ -97,7 +102,10 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     let whole = KeyBackup::decode(read).map_err(malformed)?;
     let name = match request.segment("name") {
-        "" => whole.name,
+        "" => request
+            .text(&NAME)?
+            .filter(|name| !name.is_empty())
+            .unwrap_or(whole.name),
         name => name.to_owned(),
     };
     let path = Path::parse_logical(&name);

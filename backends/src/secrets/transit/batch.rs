@@ -3,13 +3,14 @@
 use serde_json::{Map, Value, json};
 use tenure_core::{refusal::Refusal, token::ErrorKind};
 
-use super::material::SecretBytes;
+use super::{encrypt::KEY_VERSION, material::SecretBytes};
 use crate::{
     backend::Reply,
     fields::{Field, FieldKind},
     json::{Object, base64, inner_object},
     limits::BATCH_ITEMS_MAX,
     request::Request,
+    unsupported::{Unsupported, is_empty, review, warning},
 };
 
 pub(super) const INPUT: Field =
@@ -92,15 +93,22 @@ impl<'a> Item<'a> {
 pub(super) struct Batch<'a> {
     pub items: Vec<Item<'a>>,
     is_many: bool,
+    warnings: Vec<String>,
 }
 
 impl<'a> Batch<'a> {
-    /// The items, or the call itself if it has none.
-    pub fn of(request: &Request<'a>) -> Result<Self, Refusal> {
+    /// Returns the items of `batch_input`, or the request itself as one item. `item_fields` are the
+    /// fields that the endpoint reads from each item.
+    pub fn of(
+        request: &Request<'a>,
+        item_fields: &[Field],
+        unsupported: &[Unsupported],
+    ) -> Result<Self, Refusal> {
         let Some(texts) = request.objects(&BATCH_INPUT)? else {
             return Ok(Self {
                 items: vec![Item::of(request)],
                 is_many: false,
+                warnings: Vec::new(),
             });
         };
         if texts.is_empty() {
@@ -113,8 +121,33 @@ impl<'a> Batch<'a> {
             let problem = format!("at most {BATCH_ITEMS_MAX} items in one call");
             return Err(Refusal::argument(BATCH_INPUT.name, problem));
         }
+        let items: Vec<_> = texts.into_iter().map(Item::parse).collect();
+        let is_read = |name: &str| {
+            name == REFERENCE.name || item_fields.iter().any(|field| field.name == name)
+        };
+        let sent = items.iter().flat_map(|item| &item.0);
+        let unused = sent
+            .map(|(name, value)| (&**name, *value))
+            .filter(|(name, _)| !is_read(name));
+        let mut ignored = review(unsupported, unused)?;
+        ignored.sort_unstable();
+        ignored.dedup();
+        // Only key_version serves as a default for the items.
+        let overridden = item_fields.iter().filter(|field| {
+            field.name != KEY_VERSION.name
+                && request
+                    .body
+                    .value(field)
+                    .is_some_and(|value| !is_empty(value))
+        });
+        let overridden: Vec<_> = overridden.map(|field| field.name).collect();
+        let warnings = [
+            warning("fields of batch_input items", &ignored),
+            warning("fields outside batch_input", &overridden),
+        ];
         Ok(Self {
-            items: texts.into_iter().map(Item::parse).collect(),
+            warnings: warnings.into_iter().flatten().collect(),
+            items,
             is_many: true,
         })
     }
@@ -149,7 +182,10 @@ impl<'a> Batch<'a> {
             Value::from(result)
         });
         let results: Vec<_> = results.collect();
-        Ok(Reply::json(json!({ "batch_results": results }).to_string()))
+        Ok(Reply {
+            warnings: self.warnings.clone(),
+            ..Reply::json(json!({ "batch_results": results }).to_string())
+        })
     }
 
     /// The same where HTTP is to tell by its status that some were refused.

@@ -11,6 +11,7 @@ use super::{
     key_type::{KeyType, TYPES},
     manage::Settings,
     material::SecretBytes,
+    unsupported,
 };
 use crate::{
     backend::Reply,
@@ -113,7 +114,8 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
 }
 
 pub(super) fn encrypt(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let batch = Batch::of(request)?;
+    let item_fields = [PLAINTEXT, CONTEXT, ASSOCIATED_DATA, KEY_VERSION];
+    let batch = Batch::of(request, &item_fields, unsupported::ENCRYPT)?;
     let texts = batch.each(|item| required(item.bytes(&PLAINTEXT)?, &PLAINTEXT))?;
     if texts.iter().all(Result::is_err) {
         // No key is made for nothing.
@@ -126,7 +128,8 @@ pub(super) fn encrypt(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let batch = Batch::of(request)?;
+    let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA];
+    let batch = Batch::of(request, &item_fields, unsupported::DECRYPT)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
     let texts = decrypt_each(request, &mut loaded, &batch)?;
     let outcomes = texts.into_iter().map(|text| {
@@ -137,7 +140,8 @@ pub(super) fn decrypt(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn rewrap(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let batch = Batch::of(request)?;
+    let item_fields = [CIPHERTEXT, CONTEXT, ASSOCIATED_DATA, KEY_VERSION];
+    let batch = Batch::of(request, &item_fields, unsupported::ENCRYPT)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
     let texts = decrypt_each(request, &mut loaded, &batch)?;
     let outcomes = encrypt_each(request, &mut loaded, &batch, texts)?;

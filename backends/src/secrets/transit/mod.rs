@@ -18,12 +18,13 @@ mod material;
 mod random;
 mod sign;
 mod signature;
+mod unsupported;
 
 #[cfg(test)]
 mod tests;
 
 use self::{
-    backup::{BACKUP, FORCE, backup, restore},
+    backup::{BACKUP, FORCE, NAME, backup, restore},
     batch::{BATCH_INPUT, INPUT, PARTIAL_STATUS},
     encrypt::{
         ASSOCIATED_DATA, BITS, CIPHERTEXT, CONTEXT, KEY_VERSION, NEW_CONVERGENT, NEW_TYPE,
@@ -37,7 +38,7 @@ use self::{
         MIN_DECRYPTION_VERSION, MIN_ENCRYPTION_VERSION, TYPE, change_settings, configure, create,
         delete, list, read, rotate, rotate_due, settings, trim,
     },
-    random::{BYTES, random},
+    random::{BYTES, SOURCE, random},
     sign::{
         HASH_ALGORITHM, HMAC, HMAC_ALGORITHM, MARSHALING_ALGORITHM, OLD_HASH_ALGORITHM, PREHASHED,
         SALT_LENGTH, SIGNATURE, SIGNATURE_ALGORITHM, hmac, sign, verify,
@@ -47,6 +48,7 @@ use crate::{
     backend::{Backend, Endpoint, Kind, Run, Verb},
     fields::Field,
     refusals::NO_SUCH_PATH,
+    unsupported::Unsupported,
 };
 
 /// What is done with a key that is there: it writes nothing.
@@ -54,10 +56,12 @@ const fn using(
     path: &'static str,
     run: Run,
     fields: &'static [Field],
+    unsupported: &'static [Unsupported],
     help: &'static str,
 ) -> Endpoint {
     Endpoint {
         fields,
+        unsupported,
         anywhere: true,
         ..Endpoint::new(Verb::Write, path, run, help)
     }
@@ -90,7 +94,7 @@ const VERIFYING: &[Field] = &[
 ];
 const AUTHENTICATING: &[Field] = &[INPUT, BATCH_INPUT, KEY_VERSION, HMAC_ALGORITHM];
 const HASHING: &[Field] = &[INPUT, ALGORITHM, FORMAT];
-const DRAWING: &[Field] = &[BYTES, FORMAT];
+const DRAWING: &[Field] = &[BYTES, FORMAT, SOURCE];
 
 /// The engine.
 pub static BACKEND: Backend = Backend {
@@ -121,6 +125,7 @@ pub static BACKEND: Backend = Backend {
                 ALLOW_PLAINTEXT_BACKUP,
                 AUTO_ROTATE_PERIOD,
             ],
+            unsupported: unsupported::CREATE,
             ..Endpoint::new(
                 Verb::Write,
                 "keys/{name}",
@@ -150,12 +155,15 @@ pub static BACKEND: Backend = Backend {
                 "Changes what is given of the configuration of a key.",
             )
         },
-        Endpoint::new(
-            Verb::Write,
-            "keys/{name}/rotate",
-            rotate,
-            "Makes a new version, which encrypts and signs from now on.",
-        ),
+        Endpoint {
+            unsupported: unsupported::ROTATE,
+            ..Endpoint::new(
+                Verb::Write,
+                "keys/{name}/rotate",
+                rotate,
+                "Makes a new version, which encrypts and signs from now on.",
+            )
+        },
         Endpoint {
             fields: &[MIN_AVAILABLE_VERSION.required()],
             ..Endpoint::new(
@@ -195,6 +203,7 @@ pub static BACKEND: Backend = Backend {
                     NEW_CONVERGENT,
                     PARTIAL_STATUS,
                 ],
+                unsupported::ENCRYPT,
                 "Encrypts with the latest version of a key, and makes the key if there is none.",
             )
         },
@@ -208,6 +217,7 @@ pub static BACKEND: Backend = Backend {
                 ASSOCIATED_DATA,
                 PARTIAL_STATUS,
             ],
+            unsupported::DECRYPT,
             "Decrypts what encrypt answered.",
         ),
         using(
@@ -220,12 +230,14 @@ pub static BACKEND: Backend = Backend {
                 ASSOCIATED_DATA,
                 KEY_VERSION,
             ],
+            unsupported::ENCRYPT,
             "Encrypts anew, with the latest version, what an older one has encrypted; the text isn't shown.",
         ),
         using(
             "datakey/{kind}/{name}",
             datakey,
             &[BITS, CONTEXT, ASSOCIATED_DATA, KEY_VERSION],
+            unsupported::ENCRYPT,
             "Gives a new key for the client's own use, encrypted and, where kind is plaintext and not wrapped, \
              as it is.",
         ),
@@ -233,70 +245,97 @@ pub static BACKEND: Backend = Backend {
             "sign/{name}",
             sign,
             SIGNING,
+            unsupported::SIGN,
             "Signs the input, or each of many.",
         ),
         using(
             "sign/{name}/{algorithm}",
             sign,
             SIGNING,
+            unsupported::SIGN,
             "Signs, with this hash algorithm.",
         ),
         using(
             "verify/{name}",
             verify,
             VERIFYING,
+            unsupported::VERIFY,
             "Says whether a signature or an HMAC is right.",
         ),
         using(
             "verify/{name}/{algorithm}",
             verify,
             VERIFYING,
+            unsupported::VERIFY,
             "Says whether a signature or an HMAC with this hash algorithm is right.",
         ),
         using(
             "hmac/{name}",
             hmac,
             AUTHENTICATING,
+            unsupported::HASH,
             "Gives the HMAC of the input.",
         ),
         using(
             "hmac/{name}/{algorithm}",
             hmac,
             AUTHENTICATING,
+            unsupported::HASH,
             "Gives the HMAC of the input, with this hash algorithm.",
         ),
-        using("hash", hash, HASHING, "Gives the hash of the input."),
+        using(
+            "hash",
+            hash,
+            HASHING,
+            unsupported::HASH,
+            "Gives the hash of the input.",
+        ),
         using(
             "hash/{algorithm}",
             hash,
             HASHING,
+            unsupported::HASH,
             "Gives the hash of the input by this algorithm.",
         ),
-        using("random", random, DRAWING, "Gives random bytes."),
+        using(
+            "random",
+            random,
+            DRAWING,
+            unsupported::RANDOM,
+            "Gives random bytes.",
+        ),
         using(
             "random/{source}",
             random,
             DRAWING,
+            unsupported::RANDOM,
             "Gives random bytes: so many, or from this source.",
         ),
         using(
             "random/{source}/{bytes}",
             random,
             DRAWING,
+            unsupported::RANDOM,
             "Gives so many random bytes. All sources are that of the operating system.",
         ),
-        Endpoint::new(
-            Verb::Read,
-            "export/{part}/{name}",
-            export,
-            "Reads the keys themselves: encryption-key, signing-key, hmac-key or public-key.",
-        ),
-        Endpoint::new(
-            Verb::Read,
-            "export/{part}/{name}/{version}",
-            export,
-            "The same of one version, or of the latest.",
-        ),
+        Endpoint {
+            unsupported: unsupported::EXPORT,
+            ..Endpoint::new(
+                Verb::Read,
+                "export/{part}/{name}",
+                export,
+                "Reads the keys themselves: encryption-key, signing-key, hmac-key or public-key.",
+            )
+        },
+        Endpoint {
+            unsupported: unsupported::EXPORT,
+            ..Endpoint::new(
+                Verb::Read,
+                "export/{part}/{name}/{version}",
+                export,
+                "The same of one version, or of the latest.",
+            )
+        },
         Endpoint::new(
             Verb::Read,
             "backup/{name}",
@@ -304,7 +343,7 @@ pub static BACKEND: Backend = Backend {
             "Reads all of a key, not encrypted, as restore takes it: here, with OpenBao and, but for the type hmac, with Vault.",
         ),
         Endpoint {
-            fields: &[BACKUP.required(), FORCE],
+            fields: &[BACKUP.required(), FORCE, NAME],
             ..Endpoint::new(
                 Verb::Write,
                 "restore",
@@ -313,7 +352,7 @@ pub static BACKEND: Backend = Backend {
             )
         },
         Endpoint {
-            fields: &[BACKUP.required(), FORCE],
+            fields: &[BACKUP.required(), FORCE, NAME],
             ..Endpoint::new(
                 Verb::Write,
                 "restore/{name}",

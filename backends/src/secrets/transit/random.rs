@@ -19,6 +19,11 @@ pub(super) const BYTES: Field = Field::new(
 );
 /// All come from the operating system.
 const SOURCES: [&str; 3] = ["platform", "seal", "all"];
+pub(super) const SOURCE: Field = Field::new(
+    "source",
+    FieldKind::Choice(&SOURCES),
+    "Entropy source: platform, seal or all. Each of them reads from the operating system.",
+);
 
 pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let (first, second) = (request.segment("source"), request.segment("bytes"));

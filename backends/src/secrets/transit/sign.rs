@@ -16,6 +16,7 @@ use super::{
     key_type::KeyType,
     material::SecretBytes,
     signature::Scheme,
+    unsupported,
 };
 use crate::{
     backend::Reply,
@@ -145,7 +146,8 @@ impl Options {
 }
 
 pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let batch = Batch::of(request)?;
+    let item_fields = [INPUT, CONTEXT];
+    let batch = Batch::of(request, &item_fields, unsupported::SIGN)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
     let options = Options::read(request, &loaded)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
@@ -165,7 +167,8 @@ pub(super) fn sign(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let batch = Batch::of(request)?;
+    let item_fields = [INPUT, CONTEXT, SIGNATURE, HMAC];
+    let batch = Batch::of(request, &item_fields, unsupported::VERIFY)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
     let hmacs = batch.items.iter().filter(|item| item.has(&HMAC)).count();
     let jobs = match hmacs {
@@ -191,7 +194,7 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn hmac(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    let batch = Batch::of(request)?;
+    let batch = Batch::of(request, &[INPUT], unsupported::HASH)?;
     let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
     let hash = Hash::of(request, &[&HMAC_ALGORITHM], &HMAC_HASHES)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;

@@ -95,32 +95,45 @@ pub(super) async fn run(
             let body = args.body()?;
             let location = args.path.find(context).await?;
             location.versioned()?;
-            location.write("metadata", &body).await?;
-            done(&location.path("metadata"), context)
+            let response = location.write("metadata", &body).await?;
+            done(
+                &args.path,
+                &location.path("metadata"),
+                &response.warnings,
+                context,
+            )
         }
         MetadataCommand::Patch(args) => {
             let body = args.body()?;
             let location = args.path.find(context).await?;
             location.versioned()?;
-            location.patch("metadata", &body).await?;
-            done(&location.path("metadata"), context)
+            let response = location.patch("metadata", &body).await?;
+            done(
+                &args.path,
+                &location.path("metadata"),
+                &response.warnings,
+                context,
+            )
         }
         MetadataCommand::Delete(args) => {
             let location = args.find(context).await?;
             location.versioned()?;
-            location.delete("metadata").await?;
+            let response = location.delete("metadata").await?;
             let path = location.path("metadata");
             let told = format!("Success! Data deleted (if it existed) at: {path}");
-            context.console.line(&told)?;
-            Ok(code::OK)
+            context.success(&args.common, &told, &response.warnings)
         }
     }
 }
 
-fn done(path: &str, context: &mut Context<'_>) -> Result<u8, Failure> {
+fn done(
+    args: &PathArgs,
+    path: &str,
+    warnings: &[String],
+    context: &mut Context<'_>,
+) -> Result<u8, Failure> {
     let told = format!("Success! Data written to: {path}");
-    context.console.line(&told)?;
-    Ok(code::OK)
+    context.success(&args.common, &told, warnings)
 }
 
 async fn get(args: PathArgs, context: &mut Context<'_>) -> Result<u8, Failure> {

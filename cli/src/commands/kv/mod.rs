@@ -148,11 +148,9 @@ impl SecretLocation {
         patched.map_err(|error| Failure::call("patching", &error))
     }
 
-    async fn delete(&self, part: &str) -> Result<(), Failure> {
+    async fn delete(&self, part: &str) -> Result<proto::DeleteResponse, Failure> {
         let deleted = self.client.delete(&self.path(part)).await;
-        deleted
-            .map(drop)
-            .map_err(|error| Failure::call("deleting", &error))
+        deleted.map_err(|error| Failure::call("deleting", &error))
     }
 }
 
@@ -210,8 +208,7 @@ fn written(
 ) -> Result<u8, Failure> {
     if data.is_empty() {
         let told = format!("Success! Data written to: {}", location.path("data"));
-        context.console.line(&told)?;
-        return Ok(code::OK);
+        return context.success(&args.common, &told, &warnings);
     }
     let report = data_report(data, None, warnings, location.client.last_request_id())?;
     args.common

@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::{super::Context, PathArgs};
-use crate::failure::{Failure, code};
+use crate::failure::Failure;
 
 /// Flags of `tenure kv delete`.
 #[derive(Args, Clone, Debug)]
@@ -34,11 +34,10 @@ pub(super) async fn delete(args: DeleteArgs, context: &mut Context<'_>) -> Resul
         return run("delete", VersionsArgs { versions, path }, context).await;
     }
     let location = args.path.find(context).await?;
-    location.delete("data").await?;
+    let response = location.delete("data").await?;
     let path = location.path("data");
     let told = format!("Success! Data deleted (if it existed) at: {path}");
-    context.console.line(&told)?;
-    Ok(code::OK)
+    context.success(&args.path.common, &told, &response.warnings)
 }
 
 pub(super) async fn run(
@@ -48,10 +47,9 @@ pub(super) async fn run(
 ) -> Result<u8, Failure> {
     let location = args.path.find(context).await?;
     location.versioned()?;
-    location
+    let response = location
         .write(part, &json!({"versions": args.versions}).to_string())
         .await?;
     let told = format!("Success! Data written to: {}", location.path(part));
-    context.console.line(&told)?;
-    Ok(code::OK)
+    context.success(&args.path.common, &told, &response.warnings)
 }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, code},
-    output::lease_count_report,
+    output::{lease_count_report, print_warnings},
 };
 
 /// Flags of `tenure lease count`.
@@ -51,13 +51,14 @@ pub(crate) async fn run(args: CountArgs, context: &mut Context<'_>) -> Result<u8
         Some(By::Path) => CountLeasesBy::Path,
         Some(By::Role) => CountLeasesBy::Role,
     };
-    let (count, mut groups) = client
-        .count_leases_by(path(&args.prefix), by)
+    let mut total = client
+        .count_leases_with_response(path(&args.prefix), by)
         .await
         .map_err(|error| Failure::call("counting leases", &error))?;
-    groups.truncate(args.top);
+    total.groups.truncate(args.top);
+    print_warnings(&total.warnings, context.console);
     args.common.output.show(
-        &lease_count_report(count, &groups, client.last_request_id()),
+        &lease_count_report(total.count, &total.groups, client.last_request_id()),
         context.env,
         context.console,
     )?;

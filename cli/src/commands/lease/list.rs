@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     failure::{Failure, code},
-    output::leases_report,
+    output::{leases_report, print_warnings},
 };
 
 /// Leases that are asked for at once.
@@ -49,6 +49,9 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
             }
         };
         let page = page.map_err(|error| Failure::call("listing leases", &error))?;
+        if page_token.is_empty() {
+            print_warnings(&page.warnings, context.console);
+        }
         leases.extend(page.leases);
         page_token = page.next_page_token;
         let over = leases.len() > args.limit.get();

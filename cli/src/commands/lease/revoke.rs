@@ -1,11 +1,13 @@
 //! `tenure lease revoke`.
 
 use clap::Args;
+use tenure_client::proto::RevokePrefixResponse;
 
 use super::{super::Context, path};
 use crate::{
     connection::ConnectionArgs,
     failure::{Failure, code},
+    output::print_warnings,
 };
 
 /// Flags of `tenure lease revoke`.
@@ -35,20 +37,25 @@ pub(crate) struct RevokeArgs {
 pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = args.connection.client(context.env, context.console)?;
     let target = path(&args.id);
-    let (doing, done) = if args.prefix {
-        (
-            "revoking leases",
-            "Success! Revoked the leases under the prefix (if any existed)",
-        )
-    } else {
-        ("revoking lease", "Success! Revoked lease")
+    if !args.prefix {
+        let revoked = client.revoke_lease(target).await;
+        revoked.map_err(|error| Failure::call("revoking lease", &error))?;
+        context.console.line("Success! Revoked lease")?;
+        return Ok(code::OK);
+    }
+    let response = match args.force {
+        // It requires sudo, so it always covers every token's leases.
+        true => client
+            .revoke_force(target)
+            .await
+            .map(|()| RevokePrefixResponse::default()),
+        false => client.revoke_prefix_with_response(target).await,
     };
-    let answer = match (args.prefix, args.force) {
-        (true, true) => client.revoke_force(target).await,
-        (true, false) => client.revoke_prefix(target).await,
-        (false, _) => client.revoke_lease(target).await,
-    };
-    answer.map_err(|error| Failure::call(doing, &error))?;
-    context.console.line(done)?;
+    let response = response.map_err(|error| Failure::call("revoking leases", &error))?;
+    print_warnings(&response.warnings, context.console);
+    context.console.line(match response.own_leases_only {
+        true => "Revoked only your own leases under the prefix (if any existed). Leases of other tokens were not revoked.",
+        false => "Success! Revoked the leases under the prefix (if any existed)",
+    })?;
     Ok(code::OK)
 }

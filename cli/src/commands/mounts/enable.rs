@@ -62,6 +62,34 @@ pub(crate) struct EnableArgs {
     #[arg(long, value_name = "FIELD")]
     audit_non_hmac_response_keys: Vec<String>,
 
+    /// Store Vault's seal_wrap flag, which has no effect
+    #[arg(long)]
+    seal_wrap: bool,
+
+    /// Store Vault's local flag, which has no effect
+    #[arg(long)]
+    local: bool,
+
+    /// Store Vault's external_entropy_access flag, which has no effect
+    #[arg(long)]
+    external_entropy_access: bool,
+
+    /// Store Vault's force_no_cache flag, which has no effect
+    #[arg(long)]
+    force_no_cache: bool,
+
+    /// Store Vault's listing_visibility setting, which has no effect
+    #[arg(long, value_name = "VISIBILITY", value_parser = ["hidden", "unauth"])]
+    listing_visibility: Option<String>,
+
+    /// Store a name in Vault's passthrough_request_headers setting, which has no effect; may be repeated
+    #[arg(long, value_name = "HEADER")]
+    passthrough_request_headers: Vec<String>,
+
+    /// Store a name in Vault's allowed_response_headers setting, which has no effect; may be repeated
+    #[arg(long, value_name = "HEADER")]
+    allowed_response_headers: Vec<String>,
+
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -87,6 +115,13 @@ pub(super) async fn run(
             request_id: new_request_id(),
             audit_non_hmac_request_keys: args.audit_non_hmac_request_keys,
             audit_non_hmac_response_keys: args.audit_non_hmac_response_keys,
+            seal_wrap: args.seal_wrap,
+            local: args.local,
+            external_entropy_access: args.external_entropy_access,
+            force_no_cache: args.force_no_cache,
+            passthrough_request_headers: args.passthrough_request_headers,
+            allowed_response_headers: args.allowed_response_headers,
+            listing_visibility: args.listing_visibility.unwrap_or_default(),
         })
         .await
         .map_err(|error| Failure::call(&format!("enabling {}", kind.name()), &error))?;

@@ -11,7 +11,7 @@ use tenure_client::{Error, proto};
 use super::{CommonArgs, Context};
 use crate::{
     failure::{Failure, code},
-    output::mounts_report,
+    output::{mounts_report, print_warnings},
 };
 
 /// Where auth methods are mounted.
@@ -46,13 +46,13 @@ impl Kind {
 #[derive(Subcommand, Debug)]
 pub(crate) enum MountsCommand {
     /// Enable one, at a path
-    Enable(enable::EnableArgs),
+    Enable(Box<enable::EnableArgs>),
     /// Disable what is at a path and delete all that it holds. The tokens of an auth method end
     Disable(DisableArgs),
     /// List what is enabled
     List(ListArgs),
     /// Change how long what it hands out lives, its description and options
-    Tune(tune::TuneArgs),
+    Tune(Box<tune::TuneArgs>),
     /// Move it to another path, with all that it holds. The tokens of an auth method end
     Move(MoveArgs),
 }
@@ -100,10 +100,10 @@ pub(crate) async fn run(
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
     match command {
-        MountsCommand::Enable(args) => enable::run(kind, args, context).await,
+        MountsCommand::Enable(args) => enable::run(kind, *args, context).await,
         MountsCommand::Disable(args) => disable(kind, args, context).await,
         MountsCommand::List(args) => list(kind, args, context).await,
-        MountsCommand::Tune(args) => tune::run(kind, args, context).await,
+        MountsCommand::Tune(args) => tune::run(kind, *args, context).await,
         MountsCommand::Move(args) => remount(kind, args, context).await,
     }
 }
@@ -135,11 +135,12 @@ fn options(version: Option<u32>, words: &[String]) -> Result<BTreeMap<String, St
 async fn disable(kind: Kind, args: DisableArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
     let (path, name) = (trimmed(&args.path), kind.name());
-    client
+    let unmounted = client
         .unmount(&kind.path(path))
         .await
         .map_err(|error| Failure::call(&format!("disabling {name}"), &error))?;
     let told = format!("Success! Disabled the {name} (if it existed) at: {path}/");
+    print_warnings(&unmounted.warnings, context.console);
     context.console.line(&told)?;
     Ok(code::OK)
 }

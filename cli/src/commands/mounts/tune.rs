@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use tenure_client::proto::{AuditKeys, TuneMountRequest, TuneTokensRequest};
+use tenure_client::proto::{AuditKeys, Texts, TuneMountRequest, TuneTokensRequest};
 
 use super::{
     super::{CommonArgs, Context, token_kind::TokenKind},
@@ -56,6 +56,30 @@ pub(crate) struct TuneArgs {
     #[arg(long, value_name = "FIELD")]
     audit_non_hmac_response_keys: Option<Vec<String>>,
 
+    /// Set Vault's seal_wrap flag, which has no effect
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    seal_wrap: Option<bool>,
+
+    /// Set Vault's local flag, which has no effect
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    local: Option<bool>,
+
+    /// Set Vault's external_entropy_access flag, which has no effect
+    #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    external_entropy_access: Option<bool>,
+
+    /// Store Vault's listing_visibility setting, which has no effect
+    #[arg(long, value_name = "VISIBILITY", value_parser = ["hidden", "unauth"])]
+    listing_visibility: Option<String>,
+
+    /// Store a name in Vault's passthrough_request_headers setting, which has no effect; may be repeated
+    #[arg(long, value_name = "HEADER")]
+    passthrough_request_headers: Option<Vec<String>>,
+
+    /// Store a name in Vault's allowed_response_headers setting, which has no effect; may be repeated
+    #[arg(long, value_name = "HEADER")]
+    allowed_response_headers: Option<Vec<String>>,
+
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -77,6 +101,14 @@ pub(super) async fn run(
         user_lockout_config: None,
         audit_non_hmac_request_keys: keys(args.audit_non_hmac_request_keys),
         audit_non_hmac_response_keys: keys(args.audit_non_hmac_response_keys),
+        seal_wrap: args.seal_wrap,
+        local: args.local,
+        external_entropy_access: args.external_entropy_access,
+        listing_visibility: args.listing_visibility,
+        passthrough_request_headers: args
+            .passthrough_request_headers
+            .map(|values| Texts { values }),
+        allowed_response_headers: args.allowed_response_headers.map(|values| Texts { values }),
     };
     let tuned = match request.path == TOKEN {
         true => client.tune_tokens(lifetimes(request)?).await,

@@ -31,6 +31,7 @@ impl TestCluster {
             max_ttl: None,
             token_type: RoleTokenType::default(),
             audit: Default::default(),
+            attributes: Default::default(),
         };
         let mounted = world.commit(|context, random| {
             let caller = identify(context, &root)?;

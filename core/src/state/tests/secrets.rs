@@ -29,6 +29,7 @@ fn mount() -> MountRecord {
         moved_from: Path::parse("c").ok(),
         user_lockout: None,
         audit: AuditedInClear::default(),
+        attributes: Default::default(),
         closing: false,
     }
 }
@@ -181,6 +182,28 @@ fn mounts_of_older_versions_are_read() {
         let decoded = Mounts::decode(&hex::decode(bytes).unwrap());
         assert_eq!(decoded, Some(vec![expected]));
     }
+}
+
+/// The layout of cluster version 2.
+#[test]
+fn the_bytes_of_mount_attributes_are_frozen() {
+    let record = vec![MountRecord {
+        attributes: crate::state::MountAttributes {
+            seal_wrap: true,
+            local: true,
+            external_entropy_access: true,
+            force_no_cache: true,
+            listing_visibility: "unauth".into(),
+            passthrough_request_headers: vec!["A".into()],
+            allowed_response_headers: vec!["B".into()],
+            generic_alias: true,
+        },
+        ..mount()
+    }];
+    let bytes = "080112580a03612f621210010101010101010101010101010101011a046b765f312201642802300338044a016352026b765a0c0a0776657273696f6e1201326003\
+                 82011808011001180120012a06756e617574683201413a01424001";
+    assert_eq!(hex::encode(&*Mounts::encode(&record)), bytes);
+    assert_eq!(Mounts::decode(&hex::decode(bytes).unwrap()), Some(record));
 }
 
 #[test]

@@ -29,6 +29,7 @@ impl TestCluster {
             moved_from: None,
             user_lockout: None,
             audit: crate::state::AuditedInClear::default(),
+            attributes: Default::default(),
             closing: false,
         };
         world.write_mounts(vec![mount.clone()]);

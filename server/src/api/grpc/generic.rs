@@ -17,7 +17,7 @@ use crate::{
     },
     error::Error,
     operations::convert::{page_rows, page_start, page_token},
-    pipeline::{Answer, ListWindow},
+    pipeline::{Answer, ListWindow, wrap::WRAP_TTL},
 };
 
 /// A generic call.
@@ -77,6 +77,7 @@ generic! {
             auth: found.auth,
             warnings: found.warnings,
             partial_status: 0,
+            wrap_info: found.wrap_info,
         }
     };
     PatchRequest, Patch, |call, _beside| {
@@ -162,12 +163,19 @@ async fn serve_as<C: Generic>(
         Ok(data) => data,
         Err(error) => return Ok(Err(error.into())),
     };
+    let asked_to_wrap = metadata.contains_key(WRAP_TTL);
     let caller = (metadata, extensions);
     let found = generic::serve(services, caller, C::OPERATION, call.path(), data).await;
-    Ok(found.map(|mut found| {
-        Response::new(match found.wrap_info.take() {
-            Some(info) => Answer::wrapped(info),
-            None => Answer::new(C::answer(found)),
-        })
+    Ok(found.map(|found| {
+        let Some(mut info) = found.wrap_info.clone() else {
+            return Response::new(Answer::new(C::answer(found)));
+        };
+        info.warnings.clone_from(&found.warnings);
+        let wrapped = super::tell_wrap_info(Response::new(Answer::wrapped(info)));
+        match asked_to_wrap {
+            true => wrapped,
+            // A rewrap. This caller has no reason to look at the metadata, and its old token is spent.
+            false => wrapped.map(|_| Answer::new(C::answer(found))),
+        }
     }))
 }

@@ -34,8 +34,7 @@ impl HttpCall for v1::ListAuditDevicesRequest {
                 "type": device.r#type,
                 "description": device.description,
                 "options": device.options,
-                // Of this node alone: none of them is replicated.
-                "local": true,
+                "local": device.local.unwrap_or(true),
                 "path": path,
             });
             (path, shown)
@@ -50,14 +49,13 @@ impl HttpCall for v1::EnableAuditDeviceRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let path = path(input);
         let fields = &mut input.fields;
-        // It means nothing: each device is of its node alone.
-        fields.flag("local")?;
         Ok(Self {
             device: Some(v1::AuditDevice {
                 path,
                 r#type: fields.text("type")?,
                 description: fields.text("description")?,
                 options: fields.text_map("options")?.into_iter().collect(),
+                local: fields.flag("local")?,
             }),
         })
     }

@@ -2,6 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
+use tenure_backends::unsupported::Unsupported;
 use tenure_proto::v1;
 use tonic::Status;
 
@@ -25,6 +26,8 @@ pub trait HttpCall: Call {
     const ROUTES: &'static [Route];
     /// Whether it takes the body as it is, and not field by field.
     const TAKES_BYTES: bool = false;
+    /// The fields and query parameters that Vault or OpenBao accept here and that are not implemented.
+    const UNSUPPORTED: &'static [Unsupported] = &[];
 
     /// Makes the call of a request. Only reads: what it means, and whether it may be, is decided
     /// in the pipeline.
@@ -61,6 +64,8 @@ pub struct HttpBinding {
     pub unauthenticated: Option<UnauthenticatedEndpoint>,
     /// See [`HttpCall::TAKES_BYTES`].
     pub takes_bytes: bool,
+    /// See [`HttpCall::UNSUPPORTED`].
+    pub unsupported: &'static [Unsupported],
     /// See [`HttpCall::from_http`].
     pub read: fn(&mut Input) -> Result<Box<dyn AnyCall>, Error>,
     /// See [`HttpCall::to_reply`].
@@ -73,6 +78,7 @@ impl HttpBinding {
             method: C::METHOD,
             unauthenticated: C::UNAUTHENTICATED,
             takes_bytes: C::TAKES_BYTES,
+            unsupported: C::UNSUPPORTED,
             read: |input| Ok(Box::new(C::from_http(input)?)),
             reply: |answer, input| {
                 let answer = answer.into_message()?;

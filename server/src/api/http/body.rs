@@ -1,11 +1,14 @@
 //! What an HTTP request carries: captures, query and body fields, with the lenience of Vault and OpenBao
 //! about types. Each field is taken once; what nobody took is told in a warning.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use http::HeaderValue;
 use http_body_util::BodyExt;
 pub use tenure_backends::json::{Fields, base64};
-use tonic::{Code, Status, body::Body};
+use tenure_backends::unsupported::{SNAPSHOT_PARAMETERS, Unsupported, review, warning};
+use tonic::{Status, body::Body};
 
 use super::route::percent_decode;
 use crate::{
@@ -44,20 +47,55 @@ impl Input {
         self.captures.first().map(String::as_str)
     }
 
-    /// A text of the path, or else of the body.
+    /// Returns the path capture, or else this field of the body.
     ///
     /// # Errors
-    /// The field is no text.
+    /// The field is not a string, or contradicts the path.
     pub fn capture_or_text(&mut self, field: &'static str) -> Result<String, Error> {
-        // Taken in either case: it is a known field.
         let text = self.fields.handle(field)?;
-        Ok(self.capture().map_or(text, str::to_owned))
+        match self.capture() {
+            None => Ok(text),
+            Some(captured) if text.is_empty() || text == captured => Ok(captured.to_owned()),
+            Some(_) => Err(Error::invalid_argument(format!(
+                "{field}: the body and the path have different values; send only one"
+            ))),
+        }
+    }
+
+    /// Returns warnings for the fields and query parameters that the route has not read. Call it
+    /// after parsing and before the request has any effect.
+    ///
+    /// # Errors
+    /// One of them is rejected by `unsupported`.
+    pub fn review(&self, unsupported: &[Unsupported]) -> Result<Vec<String>, Error> {
+        let fields = review(unsupported, self.fields.unused())?;
+        let query = self.query.unused();
+        let query = query.iter().map(|(name, value)| (*name, value.as_str()));
+        let query = review(&[unsupported, &[SNAPSHOT_PARAMETERS]].concat(), query)?;
+        let warnings = [
+            warning("fields", &fields),
+            warning("query parameters", &query),
+        ];
+        Ok(warnings.into_iter().flatten().collect())
     }
 }
 
-/// Parameters of a query or a form, decoded.
+/// The decoded parameters of a query. It records which of them have been read.
 #[derive(Default)]
-pub struct Pairs(Vec<(String, String)>);
+pub struct Pairs {
+    pairs: Vec<Pair>,
+    /// Whether no parameter can be read.
+    is_disabled: bool,
+}
+
+struct Pair {
+    name: String,
+    value: String,
+    is_read: AtomicBool,
+}
+
+/// Parameters that select the operation.
+pub const OPERATION_PARAMETERS: [&str; 3] = ["list", "scan", "help"];
 
 impl Pairs {
     /// Reads a query.
@@ -70,14 +108,31 @@ impl Pairs {
             return Err(Error::invalid_argument(message));
         }
         let pairs = Self::parse(query, "the query is not valid")?;
-        if pairs.0.len() > HTTP_QUERY_PAIRS_MAX {
+        if pairs.len() > HTTP_QUERY_PAIRS_MAX {
             let message = format!("the query has more than {HTTP_QUERY_PAIRS_MAX} parameters");
             return Err(Error::invalid_argument(message));
         }
-        Ok(pairs)
+        let pairs = pairs.into_iter().map(|(name, value)| Pair {
+            name,
+            value,
+            is_read: AtomicBool::new(false),
+        });
+        Ok(Self {
+            pairs: pairs.collect(),
+            is_disabled: false,
+        })
     }
 
-    fn parse(text: &str, otherwise: &str) -> Result<Self, Error> {
+    /// Returns the query of a write, whose parameters are all reported as unused: a write takes its
+    /// fields only from the body.
+    pub fn disabled(self) -> Self {
+        Self {
+            is_disabled: true,
+            ..self
+        }
+    }
+
+    fn parse(text: &str, otherwise: &str) -> Result<Vec<(String, String)>, Error> {
         let decode = |text| percent_decode(text, true);
         text.split('&')
             .filter(|pair| !pair.is_empty())
@@ -86,19 +141,31 @@ impl Pairs {
                 Some((decode(key)?, decode(value)?))
             })
             .collect::<Option<_>>()
-            .map(Self)
             .ok_or_else(|| Error::invalid_argument(otherwise))
     }
 
     /// The first value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let found = self.0.iter().find(|(key, _)| key == name);
-        found.map(|(_, value)| value.as_str())
+        let mut pairs = self.pairs.iter().filter(|_| !self.is_disabled);
+        let found = pairs.find(|pair| pair.name == name)?;
+        found.is_read.store(true, Ordering::Relaxed);
+        Some(&found.value)
     }
 
-    /// All parameters, in their order.
+    /// Returns all parameters in order, without marking them as read.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(key, value)| (&**key, &**value))
+        self.pairs.iter().map(|pair| (&*pair.name, &*pair.value))
+    }
+
+    /// Returns the name and JSON text of each parameter that has not been read.
+    fn unused(&self) -> Vec<(&str, String)> {
+        let unused = self.pairs.iter().filter(|pair| {
+            !pair.is_read.load(Ordering::Relaxed) && !OPERATION_PARAMETERS.contains(&&*pair.name)
+        });
+        let json = |text: &str| serde_json::Value::from(text).to_string();
+        unused
+            .map(|pair| (&*pair.name, json(&pair.value)))
+            .collect()
     }
 
     /// The window of a list that `after` and `limit` ask for. A limit of 0 or less is none, as with the
@@ -175,13 +242,7 @@ pub fn fields(kind: Option<&HeaderValue>, bytes: &[u8]) -> Result<Fields, Error>
 fn form(bytes: &[u8]) -> Result<Fields, Error> {
     let broken = "the form is not valid";
     let text = std::str::from_utf8(bytes).map_err(|_| Error::invalid_argument(broken))?;
-    Ok(Fields::of_pairs(Pairs::parse(text, broken)?.0)?)
-}
-
-/// Refuses a field that asks for what isn't built.
-pub fn not_offered(what: &str) -> Error {
-    let message = format!("{what} are not offered yet");
-    Error::new(Code::Unimplemented, "NOT_OFFERED", message)
+    Ok(Fields::of_pairs(Pairs::parse(text, broken)?)?)
 }
 
 fn truth(text: &str) -> Option<bool> {

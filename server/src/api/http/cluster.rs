@@ -2,6 +2,7 @@
 //! concerns nodes and needs a token.
 
 use serde_json::{Map, Value, json};
+use tenure_backends::unsupported::Unsupported;
 use tenure_proto::v1;
 use tenure_raft::node::SAMPLE_AGE_MAX;
 
@@ -10,7 +11,7 @@ use super::{
     body::Input,
     envelope::Reply,
     route::{Route, list, read, write},
-    time,
+    time, unsupported,
 };
 use crate::error::Error;
 
@@ -196,6 +197,7 @@ impl HttpCall for v1::CreateJoinTokenRequest {
 
 impl HttpCall for v1::RemovePeerRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/storage/raft/remove-peer")];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::REMOVE_PEER;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let name = input.fields.text("server_id")?;

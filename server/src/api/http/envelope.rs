@@ -345,14 +345,26 @@ impl Reply {
         }
     }
 
-    /// Adds a warning to an answer. One without a body gets an envelope for it; bare JSON has no
-    /// place for one.
+    /// Adds a warning. A response without a body gets an envelope for it, and a successful response
+    /// without an envelope gets a `warnings` key. Errors, plain text and files cannot carry one.
     pub fn warn(&mut self, warning: String) {
         match &mut self.content {
             Content::Enveloped(envelope) => envelope.warnings.push(warning),
             Content::Nothing => *self = Self::done_with(vec![warning]),
+            Content::Bare(Value::Object(body)) if self.status.is_success() => {
+                if let Value::Array(warnings) = body.entry("warnings").or_insert_with(|| json!([]))
+                {
+                    warnings.push(warning.into());
+                }
+            }
             Content::Bare(_) | Content::Plain(..) | Content::File(_) => {}
         }
+    }
+
+    /// Returns the response with these warnings added.
+    pub fn with_warnings(mut self, warnings: Vec<String>) -> Self {
+        warnings.into_iter().for_each(|warning| self.warn(warning));
+        self
     }
 
     /// Notes that a list goes on behind these names.

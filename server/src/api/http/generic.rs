@@ -156,7 +156,11 @@ fn answer_of(reply: Reply) -> Result<Answer, Error> {
                 goes_on,
             }
         }
-        Content::Bare(value) if value.get("errors").is_none() => Answer {
+        Content::Bare(mut value) if value.get("errors").is_none() => Answer {
+            warnings: value
+                .as_object_mut()
+                .and_then(|body| serde_json::from_value(body.remove("warnings")?).ok())
+                .unwrap_or_default(),
             data: value.to_string().into_bytes(),
             ..Answer::default()
         },

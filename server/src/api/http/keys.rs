@@ -5,6 +5,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::StatusCode;
 use serde_json::{Map, Value, json};
+use tenure_backends::unsupported::Unsupported;
 use tenure_proto::v1::{self, RekeyTarget};
 
 use super::{
@@ -12,6 +13,7 @@ use super::{
     body::{Fields, Input, base64},
     envelope::Reply,
     route::{Route, delete, read, write},
+    unsupported,
 };
 use crate::error::Error;
 
@@ -138,6 +140,7 @@ fn proof_fields(status: Option<v1::RekeyVerificationStatus>) -> Value {
 
 impl HttpCall for v1::StartRekeyRequest {
     const ROUTES: &'static [Route] = &shares!(write, "init");
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::START_REKEY;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let target = target(input);

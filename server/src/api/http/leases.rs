@@ -2,6 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
+use tenure_backends::unsupported::Unsupported;
 use tenure_core::types::{LeaseId, limits::PAGE_ROWS_MAX};
 use tenure_proto::v1;
 use tonic::Code;
@@ -11,7 +12,7 @@ use super::{
     body::Input,
     envelope::Reply,
     route::{Route, list, read, write},
-    seconds, time,
+    seconds, time, unsupported,
 };
 use crate::{error::Error, operations::child};
 
@@ -88,6 +89,7 @@ impl HttpCall for v1::RenewLeaseRequest {
         write("/v1/sys/leases/renew"),
         write("/v1/sys/leases/renew/{lease_id...}"),
     ];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_BY_ID;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         Ok(Self {
@@ -107,6 +109,7 @@ impl HttpCall for v1::RevokeLeaseRequest {
         write("/v1/sys/leases/revoke"),
         write("/v1/sys/leases/revoke/{lease_id...}"),
     ];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_BY_ID;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.is_async = input.fields.flag("sync")? == Some(false);
@@ -147,8 +150,8 @@ impl HttpCall for v1::RevokePrefixRequest {
         })
     }
 
-    fn to_reply(_answer: Self::Answer, input: &Input) -> Reply {
-        revoked(input)
+    fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
+        revoked(input).with_warnings(answer.warnings)
     }
 }
 
@@ -166,6 +169,7 @@ impl HttpCall for v1::ListLeasesRequest {
         list("/v1/sys/leases/lookup/{prefix...}"),
         read(ALL),
     ];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::LIST_LEASES;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         if input.pattern != ALL {
@@ -199,12 +203,13 @@ impl HttpCall for v1::ListLeasesRequest {
         let prefix = input.capture().unwrap_or_default();
         let ids = answer.leases.iter().map(|lease| lease.lease_id.as_str());
         let below = ids.filter_map(|id| child(prefix, id));
-        Reply::list(below, &input.window, Vec::new())
+        Reply::list(below, &input.window, answer.warnings)
     }
 }
 
 impl HttpCall for v1::CountLeasesRequest {
     const ROUTES: &'static [Route] = &[read("/v1/sys/leases/count")];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::COUNT_LEASES;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let irrevocable = match input.query.get("type") {
@@ -234,5 +239,6 @@ impl HttpCall for v1::CountLeasesRequest {
             .map(|group| (group.key, group.count.into()));
         let counts: Map<String, Value> = counts.collect();
         Reply::data(json!({ "lease_count": answer.count, "counts": counts }))
+            .with_warnings(answer.warnings)
     }
 }

@@ -3,16 +3,17 @@
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
+use tenure_backends::unsupported::Unsupported;
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1;
 use tonic::Code;
 
 use super::{
     HttpCall,
-    body::{Input, Pairs, json_text},
+    body::{Input, OPERATION_PARAMETERS, Pairs, json_text},
     envelope::Reply,
     route::{LOGICAL, Route, delete, list, patch, read, scan, write},
-    seconds, token,
+    seconds, token, unsupported,
 };
 use crate::error::Error;
 
@@ -30,7 +31,7 @@ pub fn parameters(query: &Pairs) -> Vec<u8> {
     let mut fields: Map<String, Value> = Map::new();
     for (name, value) in query
         .iter()
-        .filter(|(name, _)| !["list", "scan", "help"].contains(name))
+        .filter(|(name, _)| !OPERATION_PARAMETERS.contains(name))
     {
         match fields.get_mut(name) {
             None => drop(fields.insert(name.to_owned(), value.into())),
@@ -53,7 +54,8 @@ impl HttpCall for v1::ReadRequest {
             // A folder holds names, and nothing of its own.
             return Err(Error::new(Code::NotFound, "SECRET_NOT_FOUND", ""));
         }
-        let data = parameters(&input.query);
+        // The backend reviews the parameters.
+        let data = parameters(&std::mem::take(&mut input.query));
         Ok(Self {
             path,
             data,
@@ -81,10 +83,12 @@ fn is_cubbyhole(path: &str) -> bool {
 
 impl HttpCall for v1::ListRequest {
     const ROUTES: &'static [Route] = &[list(LOGICAL)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::LIST_SECRETS;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
+        let window = input.query.window();
         if !is_cubbyhole(&path(input)) {
-            input.window = input.query.window()?;
+            input.window = window?;
         }
         Ok(Self {
             path: path(input),
@@ -104,6 +108,7 @@ impl HttpCall for v1::ListRequest {
 
 impl HttpCall for v1::ScanRequest {
     const ROUTES: &'static [Route] = &[scan(LOGICAL)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::LIST_SECRETS;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.window = input.query.window()?;

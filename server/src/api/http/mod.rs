@@ -25,6 +25,7 @@ mod route;
 mod sys;
 mod token;
 mod token_roles;
+mod unsupported;
 mod values;
 mod wrapping;
 
@@ -71,8 +72,10 @@ async fn serve(
     spoken: HttpBinding,
 ) -> Result<Reply, Status> {
     let pipeline = &services.pipeline;
-    let call = match (spoken.read)(&mut input) {
-        Ok(call) => call,
+    let parsed =
+        (spoken.read)(&mut input).and_then(|call| Ok((call, input.review(spoken.unsupported)?)));
+    let (call, warnings) = match parsed {
+        Ok(parsed) => parsed,
         // Whoever may make the call without a token may learn what is wrong with it.
         Err(error)
             if caller.allows_unauthenticated(spoken.unauthenticated)
@@ -90,10 +93,7 @@ async fn serve(
         None => (spoken.reply)(answer, &input)?,
     };
     reply.add_rate_limits(&headers);
-    if let Some(warning) = input.fields.left() {
-        reply.warn(warning);
-    }
-    Ok(reply)
+    Ok(reply.with_warnings(warnings))
 }
 
 /// Refuses in the name of the pipeline: who asks is found out first.
@@ -177,7 +177,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     }
     // All of it, whatever becomes of it: many clients send the whole body before they read.
     let bytes = match operation {
-        Operation::Write | Operation::Patch => body::read(body).await?,
+        Operation::Write | Operation::Patch | Operation::Delete => body::read(body).await?,
         _ => Bytes::new(),
     };
     if operation == Operation::Write && path.ends_with('/') {
@@ -203,7 +203,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     // What is written stands in the body alone, and what is read is asked for in the query.
     let (query, raw_parameters) = match operation {
         Operation::Write | Operation::Patch => (
-            Pairs::default(),
+            query.disabled(),
             body::json_text(content_type.as_ref(), &bytes),
         ),
         _ => {
@@ -218,6 +218,10 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     };
     let fields = match entry.handler {
         Handler::Call(spoken) if spoken.takes_bytes => Ok(Fields::default()),
+        // A DELETE needs no body, so one that cannot be parsed is not an error.
+        _ if operation == Operation::Delete => {
+            Ok(body::fields(content_type.as_ref(), &bytes).unwrap_or_default())
+        }
         _ => body::fields(content_type.as_ref(), &bytes),
     };
     let input = |fields| Input {

@@ -4,6 +4,7 @@
 use http::StatusCode;
 use prost_types::Duration;
 use serde_json::{Map, Value, json};
+use tenure_backends::unsupported::Unsupported;
 use tenure_proto::v1;
 
 use super::{
@@ -12,12 +13,16 @@ use super::{
     envelope::Reply,
     route::{LOGICAL, Route, delete, help, read, write},
     seconds,
-    token_roles::{role_token_type, token_type},
+    token_roles::{role_token_type, texts, token_type},
+    unsupported,
 };
 use crate::error::Error;
 
 const AUDIT_REQUEST: &str = "audit_non_hmac_request_keys";
 const AUDIT_RESPONSE: &str = "audit_non_hmac_response_keys";
+const LISTING_VISIBILITY: &str = "listing_visibility";
+const REQUEST_HEADERS: &str = "passthrough_request_headers";
+const RESPONSE_HEADERS: &str = "allowed_response_headers";
 const MOUNTS: &str = "/v1/sys/mounts";
 const MOUNT: &str = "/v1/sys/mounts/{path...}";
 const TUNE: &str = "/v1/sys/mounts/{path...}/tune";
@@ -27,18 +32,6 @@ const AUTH_TUNE: &str = "/v1/sys/auth/{path...}/tune";
 const VISIBLE: &str = "/v1/sys/internal/ui/mounts";
 const ANSWERING: &str = "/v1/sys/internal/ui/mounts/{path...}";
 const MOVE: &str = "/v1/sys/remount/status/{id}";
-
-/// What clients send of a mount that means nothing here, because all is sealed, replicated and
-/// shown to whoever has a right in it.
-pub(super) const WITHOUT_MEANING: [&str; 7] = [
-    "external_entropy_access",
-    "force_no_cache",
-    "listing_visibility",
-    "local",
-    "plugin_name",
-    "plugin_version",
-    "seal_wrap",
-];
 
 /// Whether a mount is an auth method.
 fn is_auth(path: &str) -> bool {
@@ -62,29 +55,40 @@ fn lifetime(fields: &mut Fields, name: &'static str) -> Result<Option<Duration>,
     }
 }
 
-/// Fields whose values audit records show in clear; `None`: nothing is said.
-fn audit_keys(fields: &mut Fields, name: &'static str) -> Result<Option<v1::AuditKeys>, Error> {
-    let keys = fields.given_texts(name)?;
-    Ok(keys.map(|keys| v1::AuditKeys { keys }))
+/// Takes a list of names; `None` if the field is absent. Terraform sends `[""]` for an empty list.
+fn names(fields: &mut Fields, field: &'static str) -> Result<Option<Vec<String>>, Error> {
+    Ok(texts(fields, field)?.map(|texts| texts.values))
 }
 
-/// The same as Vault and OpenBao show them: only if there are any.
-fn shown_audit_keys(found: &v1::MountInfo) -> impl Iterator<Item = (String, Value)> {
-    let keys = [
+/// Takes the fields whose values audit records show in clear; `None` if the field is absent.
+fn audit_keys(fields: &mut Fields, field: &'static str) -> Result<Option<v1::AuditKeys>, Error> {
+    Ok(names(fields, field)?.map(|keys| v1::AuditKeys { keys }))
+}
+
+/// Returns the settings that Vault and OpenBao include only when they are not empty.
+fn optional_settings(found: &v1::MountInfo) -> impl Iterator<Item = (&'static str, Value)> {
+    let lists = [
         (AUDIT_REQUEST, &found.audit_non_hmac_request_keys),
         (AUDIT_RESPONSE, &found.audit_non_hmac_response_keys),
+        (REQUEST_HEADERS, &found.passthrough_request_headers),
+        (RESPONSE_HEADERS, &found.allowed_response_headers),
     ];
-    let keys = keys.into_iter().filter(|(_, keys)| !keys.is_empty());
-    keys.map(|(name, keys)| (name.to_owned(), json!(keys)))
+    let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
+    let visibility = Some(&found.listing_visibility).filter(|text| !text.is_empty());
+    let visibility = visibility.map(|text| (LISTING_VISIBILITY, json!(text)));
+    lists
+        .map(|(field, names)| (field, json!(names)))
+        .chain(visibility)
 }
 
 /// When an auth method locks names, in the words of Vault and OpenBao; `None`: nothing is said.
 fn lockout(fields: &mut Fields) -> Result<Option<v1::UserLockoutConfig>, Error> {
     const FIELD: &str = "user_lockout_config";
-    if !fields.has(FIELD) {
+    let is_set = fields.has(FIELD);
+    let mut config = fields.fields(FIELD)?;
+    if !is_set {
         return Ok(None);
     }
-    let mut config = fields.fields(FIELD)?;
     let lockout = v1::UserLockoutConfig {
         lockout_threshold: config.count("lockout_threshold")?,
         lockout_duration: config.duration("lockout_duration")?,
@@ -97,6 +101,7 @@ fn lockout(fields: &mut Fields) -> Result<Option<v1::UserLockoutConfig>, Error> 
 
 impl HttpCall for v1::MountRequest {
     const ROUTES: &'static [Route] = &[write(MOUNT), write(AUTH)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::MOUNT;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let path = path(input);
@@ -113,12 +118,16 @@ impl HttpCall for v1::MountRequest {
             }),
             options: fields.text_map("options")?.into_iter().collect(),
             request_id: std::mem::take(&mut input.request_id),
-            audit_non_hmac_request_keys: config.texts(AUDIT_REQUEST)?,
-            audit_non_hmac_response_keys: config.texts(AUDIT_RESPONSE)?,
+            audit_non_hmac_request_keys: names(&mut config, AUDIT_REQUEST)?.unwrap_or_default(),
+            audit_non_hmac_response_keys: names(&mut config, AUDIT_RESPONSE)?.unwrap_or_default(),
+            seal_wrap: fields.flag("seal_wrap")?.unwrap_or(false),
+            local: fields.flag("local")?.unwrap_or(false),
+            external_entropy_access: fields.flag("external_entropy_access")?.unwrap_or(false),
+            force_no_cache: config.flag("force_no_cache")?.unwrap_or(false),
+            listing_visibility: config.text(LISTING_VISIBILITY)?,
+            passthrough_request_headers: names(&mut config, REQUEST_HEADERS)?.unwrap_or_default(),
+            allowed_response_headers: names(&mut config, RESPONSE_HEADERS)?.unwrap_or_default(),
         };
-        config.ignore(&WITHOUT_MEANING);
-        config.ignore(&["options"]);
-        fields.ignore(&WITHOUT_MEANING);
         fields.leave("config", config);
         Ok(call)
     }
@@ -134,11 +143,12 @@ impl HttpCall for v1::UnmountRequest {
 
 impl HttpCall for v1::TuneMountRequest {
     const ROUTES: &'static [Route] = &[write(TUNE), write(AUTH_TUNE)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::TUNE;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let path = path(input);
         let fields = &mut input.fields;
-        let call = Self {
+        Ok(Self {
             path,
             description: fields.optional_text("description")?,
             default_lease_ttl: lifetime(fields, "default_lease_ttl")?,
@@ -148,9 +158,13 @@ impl HttpCall for v1::TuneMountRequest {
             user_lockout_config: lockout(fields)?,
             audit_non_hmac_request_keys: audit_keys(fields, AUDIT_REQUEST)?,
             audit_non_hmac_response_keys: audit_keys(fields, AUDIT_RESPONSE)?,
-        };
-        fields.ignore(&WITHOUT_MEANING);
-        Ok(call)
+            seal_wrap: fields.flag("seal_wrap")?,
+            local: fields.flag("local")?,
+            external_entropy_access: fields.flag("external_entropy_access")?,
+            listing_visibility: fields.optional_text(LISTING_VISIBILITY)?,
+            passthrough_request_headers: texts(fields, REQUEST_HEADERS)?,
+            allowed_response_headers: texts(fields, RESPONSE_HEADERS)?,
+        })
     }
 }
 
@@ -242,7 +256,11 @@ impl HttpCall for v1::GetMountRequest {
             })),
             ANSWERING => {
                 let path = found.path.clone();
-                let mut shown = shown(found);
+                // Clients choose how to read secrets by this type, so it is never an alias.
+                let mut shown = shown(v1::MountInfo {
+                    type_alias: String::new(),
+                    ..found
+                });
                 shown["path"] = path.into();
                 Reply::data(shown)
             }
@@ -281,7 +299,7 @@ fn shown(found: v1::MountInfo) -> Value {
     };
     let mut lifetimes = json!({
         "default_lease_ttl": seconds(config.default_lease_ttl.as_ref()),
-        "force_no_cache": false,
+        "force_no_cache": found.force_no_cache,
         "max_lease_ttl": seconds(config.max_lease_ttl.as_ref()),
     });
     if is_auth(&found.path) {
@@ -290,18 +308,18 @@ fn shown(found: v1::MountInfo) -> Value {
     if let Some(lockout) = &found.user_lockout_config {
         lifetimes["user_lockout_config"] = shown_lockout(lockout).into();
     }
-    for (name, keys) in shown_audit_keys(&found) {
-        lifetimes[name] = keys;
+    for (name, value) in optional_settings(&found) {
+        lifetimes[name] = value;
     }
     json!({
         "accessor": found.accessor,
         "config": lifetimes,
         "description": found.description,
-        "external_entropy_access": false,
-        "local": false,
+        "external_entropy_access": found.external_entropy_access,
+        "local": found.local,
         "options": options,
-        "seal_wrap": false,
-        "type": found.r#type,
+        "seal_wrap": found.seal_wrap,
+        "type": if found.type_alias.is_empty() { found.r#type } else { found.type_alias },
         "uuid": found.uuid,
     })
 }
@@ -330,7 +348,7 @@ fn tuning(found: &v1::MountInfo) -> Value {
     let mut tuning = json!({
         "default_lease_ttl": seconds(holds.default_lease_ttl.as_ref()),
         "description": found.description,
-        "force_no_cache": false,
+        "force_no_cache": found.force_no_cache,
         "max_lease_ttl": seconds(holds.max_lease_ttl.as_ref()),
     });
     if is_auth(&found.path) {
@@ -339,8 +357,11 @@ fn tuning(found: &v1::MountInfo) -> Value {
     if let (Value::Object(tuning), Some(lockout)) = (&mut tuning, &found.user_lockout_config) {
         tuning.extend(shown_lockout(lockout));
     }
-    for (name, keys) in shown_audit_keys(found) {
-        tuning[name] = keys;
+    for (name, value) in optional_settings(found) {
+        tuning[name] = value;
+    }
+    if found.external_entropy_access {
+        tuning["external_entropy_access"] = true.into();
     }
     if !found.options.is_empty() {
         tuning["options"] = json!(found.options);

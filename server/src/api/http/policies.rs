@@ -2,6 +2,7 @@
 //! Vault's clients know it.
 
 use serde_json::{Map, Value, json};
+use tenure_backends::unsupported::Unsupported;
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1::{self, get_capabilities_request::Target};
 
@@ -10,6 +11,7 @@ use super::{
     body::Input,
     envelope::Reply,
     route::{Route, delete, list, read, write},
+    unsupported,
 };
 use crate::error::Error;
 
@@ -24,6 +26,7 @@ fn name(input: &Input) -> String {
 
 impl HttpCall for v1::WritePolicyRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/policies/acl/{name}"), write(OLD)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::POLICY;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let policy = input.fields.text("policy")?;
@@ -97,6 +100,7 @@ impl HttpCall for v1::GetCapabilitiesRequest {
         write(OF_TOKEN),
         write(OF_ACCESSOR),
     ];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::CAPABILITIES;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let fields = &mut input.fields;

@@ -1,14 +1,15 @@
 //! `sys/quotas/…`: QuotaService as Vault's clients know it.
 
 use serde_json::json;
+use tenure_backends::unsupported::Unsupported;
 use tenure_proto::v1;
 
 use super::{
     HttpCall,
-    body::{Input, not_offered},
+    body::Input,
     envelope::Reply,
     route::{Route, delete, list, read, write},
-    seconds,
+    seconds, unsupported,
 };
 use crate::error::Error;
 
@@ -25,23 +26,20 @@ fn number(input: &mut Input, field: &'static str) -> Result<u64, Error> {
     u64::try_from(asked).map_err(|_| Error::invalid_argument(format!("{field}: negative")))
 }
 
-/// Quotas by the role of a login come with the logins that have one.
-fn no_role(input: &mut Input) -> Result<(), Error> {
-    // What clients send along, as they read it.
+/// Takes the fields that clients copy from a read. The path determines both.
+fn take_echoed_fields(input: &mut Input) -> Result<(), Error> {
     for known in ["type", "name"] {
         input.fields.text(known)?;
     }
-    match input.fields.text("role")?.as_str() {
-        "" => Ok(()),
-        _ => Err(not_offered("quotas of a role")),
-    }
+    Ok(())
 }
 
 impl HttpCall for v1::WriteRateLimitRequest {
     const ROUTES: &'static [Route] = &[write(RATE)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::RATE_LIMIT;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        no_role(input)?;
+        take_echoed_fields(input)?;
         // 0 is how clients write "no block".
         let block = input.fields.duration("block_interval")?;
         let limit = v1::RateLimit {
@@ -100,12 +98,10 @@ impl HttpCall for v1::DeleteRateLimitRequest {
 
 impl HttpCall for v1::WriteQuotaConfigRequest {
     const ROUTES: &'static [Route] = &[write("/v1/sys/quotas/config")];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::QUOTA_CONFIG;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let fields = &mut input.fields;
-        if fields.flag("enable_rate_limit_audit_logging")? == Some(true) {
-            return Err(not_offered("audit records of what a rate limit refuses"));
-        }
         let is_set = fields.has("rate_limit_exempt_paths");
         let paths = fields.texts("rate_limit_exempt_paths")?;
         Ok(Self {
@@ -134,9 +130,10 @@ impl HttpCall for v1::ReadQuotaConfigRequest {
 
 impl HttpCall for v1::WriteLeaseCountRequest {
     const ROUTES: &'static [Route] = &[write(COUNT)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::LEASE_COUNT_QUOTA;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        no_role(input)?;
+        take_echoed_fields(input)?;
         let quota = v1::LeaseCountQuota {
             name: name(input),
             path: input.fields.text("path")?,

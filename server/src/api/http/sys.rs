@@ -11,12 +11,12 @@ use tonic::Status;
 
 use super::{
     Caller, Replying,
-    body::{Input, Pairs, not_offered},
+    body::{Input, Pairs},
     cluster::url,
     envelope::Reply,
     keys::{pgp_key, pgp_keys, share},
     route::{Operation, Route, read, write},
-    time,
+    time, unsupported,
 };
 use crate::{api::Services, audit::BLOCKED, error::Error, operations::UnauthenticatedCall};
 
@@ -226,7 +226,7 @@ async fn init_status(services: Arc<Services>) -> Result<Reply, Status> {
     Ok(Reply::bare(StatusCode::OK, body))
 }
 
-fn init_request(input: &mut Input) -> Result<v1::InitRequest, Error> {
+pub(super) fn init_request(input: &mut Input) -> Result<v1::InitRequest, Error> {
     let fields = &mut input.fields;
     let call = v1::InitRequest {
         secret_shares: fields.count("secret_shares")?.unwrap_or(0),
@@ -249,6 +249,7 @@ fn init_request(input: &mut Input) -> Result<v1::InitRequest, Error> {
 
 async fn init(services: Arc<Services>, mut input: Input) -> Result<Reply, Status> {
     let call = init_request(&mut input)?;
+    let warnings = input.review(&[])?;
     let made = call.answer(&services.pipeline.instance, None).await?;
     let hex = |shares: &[Vec<u8>]| shares.iter().map(hex::encode).collect::<Vec<_>>();
     let base64 = |shares: &[Vec<u8>]| {
@@ -264,15 +265,12 @@ async fn init(services: Arc<Services>, mut input: Input) -> Result<Reply, Status
         body["recovery_keys"] = hex(&made.recovery_shares).into();
         body["recovery_keys_base64"] = base64(&made.recovery_shares).into();
     }
-    Ok(Reply::bare(StatusCode::OK, body))
+    Ok(Reply::bare(StatusCode::OK, body).with_warnings(warnings))
 }
 
-fn unseal_request(input: &mut Input) -> Result<v1::UnsealRequest, Error> {
+pub(super) fn unseal_request(input: &mut Input) -> Result<v1::UnsealRequest, Error> {
     let fields = &mut input.fields;
     let reset = fields.flag("reset")?.unwrap_or(false);
-    if fields.flag("migrate")?.unwrap_or(false) {
-        return Err(not_offered("seal migrations"));
-    }
     let share = if reset {
         fields.text("key")?;
         Vec::new()
@@ -288,46 +286,29 @@ async fn unseal(
     mut input: Input,
 ) -> Result<Reply, Status> {
     let call = unseal_request(&mut input)?;
+    let warnings = input.review(unsupported::UNSEAL)?;
     let remote = caller.request(()).remote_addr();
     let answer = call.answer(&services.pipeline.instance, remote).await?;
-    Ok(seal_status_of(&answer.status.unwrap_or_default()))
+    Ok(seal_status_of(&answer.status.unwrap_or_default()).with_warnings(warnings))
 }
 
-/// What clients send along to join that has no meaning here: peers know each other by their keys, and
-/// both sides prove the quorum.
-const OF_JOIN_WITHOUT_MEANING: [&str; 3] =
-    ["leader_ca_cert", "leader_client_cert", "leader_client_key"];
-
-fn join_request(input: &mut Input) -> Result<v1::JoinRequest, Error> {
+pub(super) fn join_request(input: &mut Input) -> Result<v1::JoinRequest, Error> {
     let fields = &mut input.fields;
-    for field in ["auto_join", "auto_join_scheme"] {
-        if !fields.text(field)?.is_empty() {
-            return Err(not_offered("addresses that are found by a cloud's tags"));
-        }
-    }
-    if fields.flag("non_voter")?.unwrap_or(false) {
-        return Err(not_offered("members that never vote"));
-    }
-    // Who is told that it failed asks again.
-    fields.flag("retry")?;
-    for field in OF_JOIN_WITHOUT_MEANING {
-        fields.text(field)?;
-    }
-    let call = v1::JoinRequest {
+    Ok(v1::JoinRequest {
         peer_addresses: Vec::new(),
         join_token: fields.text("join_token")?,
         leader_api_address: fields.text("leader_api_addr")?,
-    };
-    if call.leader_api_address.is_empty() {
-        return Err(Error::invalid_argument("leader_api_addr: missing"));
-    }
-    Ok(call)
+    })
 }
 
 async fn join(services: Arc<Services>, mut input: Input) -> Result<Reply, Status> {
     let call = join_request(&mut input)?;
+    let warnings = input.review(unsupported::JOIN)?;
+    if call.leader_api_address.is_empty() {
+        return Err(Error::invalid_argument("leader_api_addr: missing").into());
+    }
     call.answer(&services.pipeline.instance, None).await?;
-    Ok(Reply::bare(StatusCode::OK, json!({ "joined": true })))
+    Ok(Reply::bare(StatusCode::OK, json!({ "joined": true })).with_warnings(warnings))
 }
 
 #[cfg(test)]

@@ -3,8 +3,9 @@
 use tenure_proto::v1;
 use tonic::Extensions;
 
-use super::{body::not_offered, *};
+use super::*;
 
+mod openapi;
 mod rules;
 
 fn headers(name: &'static str, value: &str) -> HeaderMap {
@@ -46,7 +47,11 @@ fn a_refused_request_goes_without_what_was_sent() {
 
 /// Reads a body as the call of a pattern.
 fn read_as<C: HttpCall>(pattern: &'static str, body: &str) -> Result<C, Error> {
-    C::from_http(&mut Input {
+    C::from_http(&mut input(pattern, body)?)
+}
+
+fn input(pattern: &'static str, body: &str) -> Result<Input, Error> {
+    Ok(Input {
         pattern,
         captures: vec!["captured".to_owned()],
         query: Pairs::default(),
@@ -162,7 +167,7 @@ fn refusals_travel_between_nodes_and_keep_their_reason() {
         Refused::no_route(),
         Refused::unsupported_operation(),
         Refused::with(&Error::invalid_argument("x")),
-        Refused::with(&not_offered("x")),
+        Refused::with(&Error::new(Code::Unimplemented, "NOT_OFFERED", "x")),
     ] {
         let bytes = prost::Message::encode_to_vec(&call);
         let there: Refused = prost::Message::decode(bytes.as_slice()).unwrap();

@@ -3,16 +3,17 @@
 
 use prost_types::Duration;
 use serde_json::json;
+use tenure_backends::unsupported::Unsupported;
 use tenure_core::types::limits::PAGE_ROWS_MAX;
 use tenure_proto::v1::{self, RoleTokenType as Kind};
 
 use super::{
     HttpCall,
-    body::{Fields, Input, not_offered},
+    body::{Fields, Input},
     envelope::Reply,
-    mounts::{WITHOUT_MEANING, both},
+    mounts::both,
     route::{Route, delete, list, read, write},
-    seconds,
+    seconds, unsupported,
 };
 use crate::error::Error;
 
@@ -26,7 +27,7 @@ fn name(input: &Input) -> String {
 }
 
 /// Names: a list, or one text with commas between them. `None`: there is no such field.
-fn texts(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
+pub(super) fn texts(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
     let Some(texts) = fields.given_texts(field)? else {
         return Ok(None);
     };
@@ -52,14 +53,11 @@ fn time(
 
 impl HttpCall for v1::WriteTokenRoleRequest {
     const ROUTES: &'static [Route] = &[write(ROLE)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::TOKEN_ROLE;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let name = name(input);
         let fields = &mut input.fields;
-        let aliases = texts(fields, "allowed_entity_aliases")?.unwrap_or_default();
-        if !aliases.values.is_empty() {
-            return Err(not_offered("entity aliases"));
-        }
         let bound = texts(fields, "token_bound_cidrs")?;
         let bound_before = texts(fields, "bound_cidrs")?;
         let suffix = fields.given_texts("path_suffix")?;
@@ -167,6 +165,7 @@ impl HttpCall for v1::ListTokenRolesRequest {
 
 impl HttpCall for v1::TuneTokensRequest {
     const ROUTES: &'static [Route] = &[write(TUNE), write(TUNE_AS_MOUNT)];
+    const UNSUPPORTED: &'static [Unsupported] = unsupported::TUNE_TOKENS;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         // "system" is how Vault and OpenBao say 0.
@@ -174,15 +173,10 @@ impl HttpCall for v1::TuneTokensRequest {
             true => Ok(Some(Duration::default())),
             false => input.fields.duration(field),
         };
-        let call = Self {
+        Ok(Self {
             default_lease_ttl: lifetime("default_lease_ttl")?,
             max_lease_ttl: lifetime("max_lease_ttl")?,
-        };
-        input.fields.ignore(&WITHOUT_MEANING);
-        input
-            .fields
-            .ignore(&["options", "description", "token_type"]);
-        Ok(call)
+        })
     }
 }
 

@@ -78,7 +78,10 @@ impl HttpCall for v1::LookupWrappingRequest {
     ];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        let token = input.fields.handle("token")?;
+        let token = match input.query.get("token") {
+            Some(token) => token.trim().to_owned(),
+            None => input.fields.handle("token")?,
+        };
         Ok(Self { token })
     }
 

@@ -100,12 +100,20 @@ fn a_patch_can_not_grow_a_secret_beyond_the_bound() {
 }
 
 #[test]
-fn unknown_fields_are_named_by_number_alone() {
+fn unknown_fields_are_named_without_their_values() {
     let mut world = TestCluster::with_kv(4, 2);
-    let text = br#"{"data":{},"secret-name":1}"#;
+    let text = br#"{"data":{},"options":{"cass":0},"dada":"secret"}"#;
     let reply = world.ask("kv/data/a", TestRequest::Write(text)).unwrap();
-    assert_eq!(reply.warnings.len(), 1);
-    assert!(!reply.warnings[0].contains("secret-name"));
+    let expected = [
+        "these options were ignored: cass",
+        "these fields were ignored: dada",
+    ];
+    assert_eq!(reply.warnings, expected);
+    let read = world.ask("kv/data/a", TestRequest::Read(br#"{"verison":"1"}"#));
+    assert_eq!(
+        read.unwrap().warnings,
+        ["these fields were ignored: verison"]
+    );
 }
 
 #[test]

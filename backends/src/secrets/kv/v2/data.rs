@@ -18,6 +18,7 @@ use crate::{
     json,
     refusals::{NOT_FOUND, too_large},
     request::{Request, Scope},
+    unsupported,
 };
 
 /// In `options`: the version that a write must follow; 0: none, which is also what `null` asks for.
@@ -137,7 +138,13 @@ fn add_version(
     let data = Secret::new(data.as_bytes().to_vec());
     let (barrier, key) = (view.barrier(), (key, info.version));
     (request.txn).insert::<KvVersions>(barrier, &key, &data, request.random)?;
-    Ok(Reply::json(answer))
+    let options = request.object(&OPTIONS)?.and_then(json::inner_object);
+    let ignored = options.into_iter().flat_map(|options| options.into_keys());
+    let ignored: Vec<_> = ignored.filter(|name| name != CAS.name).collect();
+    Ok(Reply {
+        warnings: Vec::from_iter(unsupported::warning("options", &ignored)),
+        ..Reply::json(answer)
+    })
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {

@@ -17,7 +17,7 @@ fn form(body: &str) -> Result<Fields, Error> {
 #[test]
 fn nothing_is_an_empty_object_and_only_an_object_is_a_body() {
     for body in ["", "  \n", "null", " null ", "{}"] {
-        assert!(fields(body).left().is_none(), "{body}");
+        assert!(fields(body).unused().next().is_none(), "{body}");
     }
     for body in ["[]", "[{}]", "1", "\"a\"", "true", "{}{}", "{\"a\":", "x"] {
         let read = super::fields(None, body.as_bytes());
@@ -101,15 +101,6 @@ fn types_are_taken_with_lenience() {
 }
 
 #[test]
-fn unknown_fields_are_named() {
-    let mut some = fields(r#"{"known":1,"zeta":2,"alpha":{}}"#);
-    assert!(some.text("known").is_ok());
-    let told = some.left().unwrap_or_default();
-    assert!(told.ends_with("alpha, zeta"), "{told}");
-    assert!(fields("{}").left().is_none());
-}
-
-#[test]
 fn forms_are_read_and_json_that_says_form_is_json() {
     let mut read = form("a=1&b=x%20y&c=p+q&d=1&d=2&e").ok().unwrap();
     assert_eq!(read.count("a").ok().flatten(), Some(1));
@@ -117,7 +108,7 @@ fn forms_are_read_and_json_that_says_form_is_json() {
     assert_eq!(read.text("c").ok().as_deref(), Some("p q"));
     assert_eq!(read.texts("d").unwrap_or_default(), ["1", "2"]);
     assert_eq!(read.text("e").ok().as_deref(), Some(""));
-    assert!(read.left().is_none());
+    assert!(read.unused().next().is_none());
     let mut json = form(r#" {"a": "1=2&3"}"#).ok().unwrap();
     assert_eq!(json.text("a").ok().as_deref(), Some("1=2&3"));
     assert!(form("a=%zz").is_err());
@@ -157,19 +148,6 @@ fn a_body_as_json_text_is_the_very_bytes_unless_it_is_a_form() {
         assert_eq!(read, wanted);
     }
     assert!(json_text(Some(&kind), &Bytes::from("a=%zz")).is_err());
-}
-
-#[test]
-fn what_nobody_takes_is_told_with_its_place() {
-    let mut all = fields(r#"{"a":{"b":1,"c":"x","d":false},"e":"","f":true,"g":0}"#);
-    let mut inner = all.fields("a").ok().unwrap();
-    assert!(matches!(inner.integer("b"), Ok(Some(1))));
-    inner.ignore(&["c", "d"]);
-    all.leave("a", inner);
-    all.ignore(&["e", "f", "g"]);
-    let left = all.left().unwrap();
-    assert!(left.ends_with(": a.c, f, g"), "{left}");
-    assert!(fields(r#"{"a":1}"#).fields("a").is_err());
 }
 
 #[test]

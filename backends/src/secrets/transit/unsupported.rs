@@ -1,0 +1,61 @@
+//! Transit fields of Vault and OpenBao that are not implemented.
+
+use crate::unsupported::Unsupported;
+
+const PADDING: Unsupported = Unsupported::rejected(
+    &[
+        "padding_scheme",
+        "encrypt_padding_scheme",
+        "decrypt_padding_scheme",
+    ],
+    "RSA keys encrypt and decrypt only with oaep",
+)
+.with_default("oaep");
+const EXTERNAL_KEY: Unsupported = Unsupported::rejected(
+    &["managed_key_name", "managed_key_id", "external_key_ref"],
+    "keys cannot be held in an external KMS or HSM",
+);
+const URL_ALGORITHM: Unsupported = Unsupported::rejected(
+    &["urlalgorithm"],
+    "put the algorithm in the path, or use the algorithm field",
+);
+const SIGNATURE_CONTEXT: Unsupported = Unsupported::rejected(
+    &["signature_context"],
+    "Ed25519ctx and Ed25519ph signatures are not implemented",
+);
+
+pub(super) const CREATE: &[Unsupported] = &[
+    EXTERNAL_KEY,
+    Unsupported::rejected(
+        &["parameter_set", "hybrid_key_type_ec", "hybrid_key_type_pqc"],
+        "post-quantum and hybrid key types are not implemented",
+    ),
+];
+pub(super) const ROTATE: &[Unsupported] = &[EXTERNAL_KEY];
+pub(super) const ENCRYPT: &[Unsupported] = &[
+    PADDING,
+    Unsupported::rejected(
+        &["nonce", "iv"],
+        "the server chooses the nonce; use a convergent key for deterministic ciphertexts",
+    ),
+];
+/// The nonce is part of the ciphertext.
+pub(super) const DECRYPT: &[Unsupported] = &[PADDING, Unsupported::ignored(&["nonce"])];
+pub(super) const SIGN: &[Unsupported] = &[URL_ALGORITHM, SIGNATURE_CONTEXT];
+pub(super) const VERIFY: &[Unsupported] = &[
+    URL_ALGORITHM,
+    SIGNATURE_CONTEXT,
+    Unsupported::rejected(&["cmac", "mac_length"], "CMAC is not implemented").with_default("0"),
+];
+pub(super) const HASH: &[Unsupported] = &[URL_ALGORITHM];
+pub(super) const RANDOM: &[Unsupported] = &[Unsupported::rejected(
+    &["urlbytes"],
+    "put the number in the path, or use the bytes field",
+)];
+pub(super) const EXPORT: &[Unsupported] = &[
+    Unsupported::rejected(
+        &["format"],
+        "each key type is exported only in its default format",
+    ),
+    Unsupported::rejected(&["version"], "put the version in the path"),
+];

@@ -1,0 +1,220 @@
+//! Request fields that Tenure does not implement.
+//!
+//! Backend endpoints and the `sys/` and `auth/token/` routes both declare such fields as
+//! [`Unsupported`] and pass every field they did not use through [`review`]. A field is never
+//! dropped silently unless its value is empty or the declared default.
+
+use tenure_core::{refusal::Refusal, token::ErrorKind, types::Ttl};
+
+use crate::{
+    backend::{Endpoint, Verb},
+    fields::FieldKind,
+    json,
+    limits::{IGNORED_NAME_CHARS_MAX, IGNORED_NAMES_MAX},
+};
+
+/// Fields that Vault or OpenBao accept at an endpoint and that Tenure does not implement.
+#[derive(Clone, Copy, Debug)]
+pub struct Unsupported {
+    /// The field names. A field of a nested object is written `object.field`.
+    pub names: &'static [&'static str],
+    /// The value that requests no change in behaviour, in addition to an empty value.
+    pub default: Option<&'static str>,
+    /// Why any other value is rejected. `None`: the field is ignored with a warning.
+    pub rejection: Option<&'static str>,
+}
+
+/// Parameters that redirect a request to a loaded snapshot. Vault accepts them on many paths.
+pub const SNAPSHOT_PARAMETERS: Unsupported = Unsupported::rejected(
+    &["read_snapshot_id", "recover_snapshot_id"],
+    "snapshots cannot be loaded alongside the live data",
+);
+
+impl Unsupported {
+    /// Declares fields that cannot be ignored without weakening security or changing the result.
+    pub const fn rejected(names: &'static [&'static str], reason: &'static str) -> Self {
+        Self {
+            names,
+            default: None,
+            rejection: Some(reason),
+        }
+    }
+
+    /// Declares fields that have no effect here. Unlike unknown fields, they cause no warning while
+    /// they are empty or have their default value.
+    pub const fn ignored(names: &'static [&'static str]) -> Self {
+        Self {
+            names,
+            default: None,
+            rejection: None,
+        }
+    }
+
+    /// Sets the default value, which is accepted in any spelling.
+    pub const fn with_default(self, default: &'static str) -> Self {
+        Self {
+            default: Some(default),
+            ..self
+        }
+    }
+
+    fn is_default(&self, value: &str) -> bool {
+        let (Some(default), Some(text)) = (self.default, json::scalar(value)) else {
+            return false;
+        };
+        match (default, default.parse::<Ttl>()) {
+            ("true" | "false", _) => json::boolean(&text) == json::boolean(default),
+            (_, Ok(number)) => text.trim().parse::<Ttl>().is_ok_and(|sent| sent == number),
+            _ => text == default,
+        }
+    }
+}
+
+impl Endpoint {
+    /// Returns the names of the request fields, given as name and JSON text, that the endpoint ignores.
+    ///
+    /// # Errors
+    /// As for [`review`].
+    pub fn ignored_fields<'a>(
+        &self,
+        fields: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Vec<&'a str>, Refusal> {
+        let is_declared = |name: &str| {
+            let mut declared = self.fields.iter();
+            declared.any(|field| field.kind == FieldKind::Others || field.name == name)
+        };
+        let unused: Vec<_> = fields
+            .into_iter()
+            .filter(|(name, _)| !is_declared(name))
+            .collect();
+        if self.verb == Verb::Read {
+            review(&[SNAPSHOT_PARAMETERS], unused.iter().copied())?;
+        }
+        review(self.unsupported, unused)
+    }
+}
+
+/// Checks the fields that an endpoint did not use, given as name and JSON text. Returns the names
+/// that the caller must be warned about.
+///
+/// # Errors
+/// A rejected field has a value other than its default. The message names the field, never the value.
+pub fn review<'a>(
+    declared: &[Unsupported],
+    unused: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> Result<Vec<&'a str>, Refusal> {
+    let mut ignored = Vec::new();
+    for (name, value) in unused {
+        match declared.iter().find(|field| field.names.contains(&name)) {
+            Some(field) if is_empty(value) || field.is_default(value) => {}
+            Some(Unsupported {
+                rejection: Some(reason),
+                ..
+            }) => {
+                let refusal = Refusal::new(ErrorKind::Unimplemented, "NOT_OFFERED", "");
+                return Err(refusal.saying(format!("{name}: not supported: {reason}")));
+            }
+            _ => ignored.push(name),
+        }
+    }
+    Ok(ignored)
+}
+
+/// Returns a warning that lists ignored names, or `None` if there are none. `kind` is a plural
+/// such as "fields". Clients choose the names, so the list is bounded and escaped.
+pub fn warning(kind: &str, names: &[impl AsRef<str>]) -> Option<String> {
+    if names.is_empty() {
+        return None;
+    }
+    let listed = names.iter().take(IGNORED_NAMES_MAX);
+    let listed: Vec<_> = listed.map(|name| printable(name.as_ref())).collect();
+    let more = match names.len() - listed.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    Some(format!(
+        "these {kind} were ignored: {}{more}",
+        listed.join(", ")
+    ))
+}
+
+/// Returns a name as it is if it is an ordinary identifier, and otherwise quoted and escaped.
+fn printable(name: &str) -> String {
+    let escaped = name.chars().flat_map(char::escape_default);
+    let mut short: String = escaped.take(IGNORED_NAME_CHARS_MAX + 1).collect();
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
+    if short.len() > IGNORED_NAME_CHARS_MAX {
+        short.truncate(IGNORED_NAME_CHARS_MAX);
+        short.push_str("...");
+    }
+    match !short.is_empty() && short.chars().all(is_plain) {
+        true => short,
+        false => format!("\"{short}\""),
+    }
+}
+
+/// Returns whether a JSON value is `null`, `""`, `{}` or a list of empty strings. Terraform sends
+/// `[""]` to clear a list.
+pub(crate) fn is_empty(value: &str) -> bool {
+    matches!(value, "null" | "\"\"")
+        || json::items(value).is_some_and(|items| items.iter().all(|item| *item == "\"\""))
+        || json::inner_object(value).is_some_and(|fields| fields.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DECLARED: &[Unsupported] = &[
+        Unsupported::rejected(&["cas"], "no"),
+        Unsupported::rejected(&["flag"], "no").with_default("false"),
+        Unsupported::rejected(&["ttl"], "no").with_default("0"),
+        Unsupported::rejected(&["padding"], "no").with_default("oaep"),
+        Unsupported::ignored(&["hint"]).with_default("3600"),
+    ];
+
+    fn outcome(name: &str, value: &str) -> &'static str {
+        match review(DECLARED, [(name, value)]) {
+            Ok(names) if names.is_empty() => "accepted",
+            Ok(_) => "warning",
+            Err(refusal) => {
+                assert_eq!(refusal.message, format!("{name}: not supported: no"));
+                "rejected"
+            }
+        }
+    }
+
+    #[test]
+    fn only_empty_and_default_values_pass_silently() {
+        for (name, values, expected) in [
+            ("cas", r#"null|""|[]|[ ]|[""]|{}|{ }"#, "accepted"),
+            ("cas", r#"0|false|"0"|[0]|["","a"]|{"a":""}"#, "rejected"),
+            ("flag", r#"false|"false"|"F"|0"#, "accepted"),
+            ("flag", r#"true|"1"|"no"|[false]"#, "rejected"),
+            ("ttl", r#"0|"0"|"0s"|"0h0m""#, "accepted"),
+            ("ttl", r#"1|"1h"|-1|false|"soon""#, "rejected"),
+            ("padding", r#""oaep""#, "accepted"),
+            ("padding", r#""pkcs1v15"|0"#, "rejected"),
+            ("hint", r#"3600|"1h"|null"#, "accepted"),
+            ("hint", "60", "warning"),
+            ("unknown", r#"1|null|"""#, "warning"),
+        ] {
+            for value in values.split('|') {
+                assert_eq!(outcome(name, value), expected, "{name}: {value}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_warning_is_bounded_and_escaped() {
+        assert_eq!(warning("fields", &[""; 0]), None);
+        assert_eq!(
+            warning("fields", &["token_tll", "a\n\u{1b}[2J, b", ""]).unwrap(),
+            r#"these fields were ignored: token_tll, "a\n\u{1b}[2J, b", """#
+        );
+        let names = vec!["\u{202e}".repeat(10_000); 5_000];
+        let text = warning("fields", &names).unwrap();
+        assert!(text.is_ascii() && text.len() < 2 << 10, "{}", text.len());
+        assert!(text.ends_with("...\" and 4984 more"), "{text}");
+    }
+}

@@ -1,0 +1,120 @@
+//! Validation and tuning of [`MountAttributes`].
+
+use super::MountError;
+use crate::{
+    cluster_version::{self, ClusterVersion},
+    state::{MountAttributes, View},
+    types::limits::MOUNT_HEADERS_BYTES_MAX,
+};
+
+/// The value of `listing_visibility` that describes Vault's default behaviour.
+const HIDDEN: &str = "hidden";
+
+/// A change to the attributes of a mount. `None` keeps the current value.
+#[derive(Clone, Debug, Default)]
+pub struct AttributesChange {
+    /// See [`MountAttributes::seal_wrap`].
+    pub seal_wrap: Option<bool>,
+    /// See [`MountAttributes::local`].
+    pub local: Option<bool>,
+    /// See [`MountAttributes::external_entropy_access`].
+    pub external_entropy_access: Option<bool>,
+    /// See [`MountAttributes::listing_visibility`].
+    pub listing_visibility: Option<String>,
+    /// See [`MountAttributes::passthrough_request_headers`].
+    pub passthrough_request_headers: Option<Vec<String>>,
+    /// See [`MountAttributes::allowed_response_headers`].
+    pub allowed_response_headers: Option<Vec<String>>,
+}
+
+impl AttributesChange {
+    pub(super) fn apply(self, old: MountAttributes) -> MountAttributes {
+        MountAttributes {
+            seal_wrap: self.seal_wrap.unwrap_or(old.seal_wrap),
+            local: self.local.unwrap_or(old.local),
+            external_entropy_access: self
+                .external_entropy_access
+                .unwrap_or(old.external_entropy_access),
+            listing_visibility: self.listing_visibility.unwrap_or(old.listing_visibility),
+            passthrough_request_headers: self
+                .passthrough_request_headers
+                .unwrap_or(old.passthrough_request_headers),
+            allowed_response_headers: self
+                .allowed_response_headers
+                .unwrap_or(old.allowed_response_headers),
+            ..old
+        }
+    }
+}
+
+/// Validates attributes and returns them as they are to be stored.
+///
+/// Binaries from before cluster version 2 drop the attributes whenever they rewrite the mount
+/// table, so none can be stored until the version is raised.
+///
+/// # Errors
+/// A value is invalid, or requires a higher cluster version.
+pub(super) fn storable_attributes(
+    view: &View<'_>,
+    mut attributes: MountAttributes,
+) -> Result<MountAttributes, MountError> {
+    if !["", HIDDEN, "unauth"].contains(&attributes.listing_visibility.as_str()) {
+        return Err(MountError::argument(
+            "listing_visibility",
+            "must be hidden or unauth",
+        ));
+    }
+    for (field, names) in [
+        (
+            "passthrough_request_headers",
+            &attributes.passthrough_request_headers,
+        ),
+        (
+            "allowed_response_headers",
+            &attributes.allowed_response_headers,
+        ),
+    ] {
+        // One byte is counted for each separator, which also bounds the number of names.
+        let bytes: usize = names.iter().map(|name| name.len() + 1).sum();
+        if bytes > MOUNT_HEADERS_BYTES_MAX
+            || names.iter().any(|name| name.contains(char::is_control))
+        {
+            let problem = format!("at most {MOUNT_HEADERS_BYTES_MAX} bytes, no control characters");
+            return Err(MountError::argument(field, problem));
+        }
+    }
+    if cluster_version::is_at_least(view, ClusterVersion::V2) {
+        return Ok(attributes);
+    }
+    // These two are other spellings of the default, so they keep working during an upgrade.
+    attributes.generic_alias = false;
+    if attributes.listing_visibility == HIDDEN {
+        attributes.listing_visibility.clear();
+    }
+    for (field, is_set) in [
+        ("seal_wrap", attributes.seal_wrap),
+        ("local", attributes.local),
+        (
+            "external_entropy_access",
+            attributes.external_entropy_access,
+        ),
+        ("force_no_cache", attributes.force_no_cache),
+        (
+            "listing_visibility",
+            !attributes.listing_visibility.is_empty(),
+        ),
+        (
+            "passthrough_request_headers",
+            !attributes.passthrough_request_headers.is_empty(),
+        ),
+        (
+            "allowed_response_headers",
+            !attributes.allowed_response_headers.is_empty(),
+        ),
+    ] {
+        if is_set {
+            cluster_version::require(view, ClusterVersion::V2, field)?;
+        }
+    }
+    Ok(attributes)
+}

@@ -1,0 +1,95 @@
+//! Mount attributes and the cluster version.
+
+use super::*;
+use crate::{
+    cluster_version::{ClusterVersion, RAISE_COMMAND},
+    state::MountAttributes,
+};
+
+fn with(at: &str, set: impl FnOnce(&mut MountAttributes)) -> NewMount {
+    let mut new = kv(at);
+    set(&mut new.attributes);
+    new
+}
+
+fn change(set: impl FnOnce(&mut AttributesChange)) -> Change {
+    let mut change = Change::default();
+    set(&mut change.attributes);
+    change
+}
+
+#[test]
+fn attributes_are_stored_only_after_the_cluster_version_is_raised() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    for new in [
+        with("seal_wrap", |set| set.seal_wrap = true),
+        with("local", |set| set.local = true),
+        with("external_entropy_access", |set| {
+            set.external_entropy_access = true
+        }),
+        with("force_no_cache", |set| set.force_no_cache = true),
+        with("listing_visibility", |set| {
+            set.listing_visibility = "unauth".into()
+        }),
+        with("passthrough_request_headers", |set| {
+            set.passthrough_request_headers = vec!["A".into()]
+        }),
+        with("allowed_response_headers", |set| {
+            set.allowed_response_headers = vec!["A".into()]
+        }),
+    ] {
+        cluster.store.set_cluster_version(ClusterVersion::V1);
+        let error = cluster.mount(&root, new.clone()).unwrap_err().to_string();
+        assert!(
+            error.starts_with(new.path.as_str()) && error.contains(RAISE_COMMAND),
+            "{error}"
+        );
+        cluster.store.set_cluster_version(ClusterVersion::V2);
+        cluster.mount(&root, new.clone()).unwrap();
+        // An unrelated change reads the stored record and keeps its attributes.
+        let tuned = cluster
+            .tune(&root, new.path.as_str(), version("2"))
+            .unwrap();
+        assert_eq!(tuned.mount.attributes, new.attributes);
+    }
+}
+
+#[test]
+fn defaults_work_before_the_cluster_version_is_raised() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    cluster.store.set_cluster_version(ClusterVersion::V1);
+    let new = with("a", |set| {
+        set.listing_visibility = "hidden".into();
+        set.generic_alias = true;
+    });
+    let mounted = cluster.mount(&root, new).unwrap();
+    assert_eq!(mounted.mount.attributes, MountAttributes::default());
+    let seal_wrap = |value| change(|change| change.seal_wrap = Some(value));
+    assert_eq!(reason(cluster.tune(&root, "a", seal_wrap(false))), "OK");
+    assert_eq!(
+        reason(cluster.tune(&root, "a", seal_wrap(true))),
+        "CLUSTER_VERSION_TOO_LOW"
+    );
+    cluster.store.set_cluster_version(ClusterVersion::V2);
+    let tuned = cluster.tune(&root, "a", seal_wrap(true)).unwrap();
+    assert!(tuned.mount.attributes.seal_wrap);
+}
+
+#[test]
+fn invalid_attributes_are_rejected_by_name() {
+    let (mut cluster, root) = TestCluster::with_root(1);
+    for new in [
+        with("listing_visibility", |set| {
+            set.listing_visibility = "public".into()
+        }),
+        with("passthrough_request_headers", |set| {
+            set.passthrough_request_headers = vec![String::new(); 257]
+        }),
+        with("allowed_response_headers", |set| {
+            set.allowed_response_headers = vec!["A\r\nB".into()]
+        }),
+    ] {
+        let error = cluster.mount(&root, new.clone()).unwrap_err().to_string();
+        assert!(error.starts_with(new.path.as_str()), "{error}");
+    }
+}

@@ -1,0 +1,136 @@
+//! Checks every request field that Vault and OpenBao document against `openapi_fields.txt`.
+
+use serde_json::{Value, json};
+use tenure_backends::{ALL, Backend, Kind, Verb};
+
+use super::*;
+
+const TABLE: &str = include_str!("openapi_fields.txt");
+/// A value that is no field's default.
+const VALUE: &str = "other";
+const LEASE_ID: &str = "a/2lhnfM1tfFDMEutaKuMBSUBK";
+
+/// Where the table has each backend mounted, with its kind, type and version.
+const MOUNTS: [(&str, Kind, &str, Option<u32>); 13] = [
+    ("auth/approle/", Kind::Auth, "approle", None),
+    ("auth/aws/", Kind::Auth, "aws", None),
+    ("auth/github/", Kind::Auth, "github", None),
+    ("auth/kubernetes/", Kind::Auth, "kubernetes", None),
+    ("auth/userpass/", Kind::Auth, "userpass", None),
+    ("aws/", Kind::Secrets, "aws", None),
+    ("cubbyhole/", Kind::Secrets, "cubbyhole", None),
+    ("identity/", Kind::Secrets, "identity", None),
+    ("kv1/", Kind::Secrets, "kv", Some(1)),
+    ("kv2/", Kind::Secrets, "kv", Some(2)),
+    (
+        "sys/policies/password/",
+        Kind::Secrets,
+        "password-policy",
+        None,
+    ),
+    ("totp/", Kind::Secrets, "totp", None),
+    ("transit/", Kind::Secrets, "transit", None),
+];
+
+/// The warnings of a request, or its error message.
+type Outcome = Result<Vec<String>, String>;
+
+fn send_to_backend(backend: &Backend, method: &str, pattern: &str, field: &str) -> Outcome {
+    let verb = match method {
+        "GET" => Verb::Read,
+        "PATCH" => Verb::Patch,
+        _ => Verb::Write,
+    };
+    let endpoint = backend.at(pattern).find(|endpoint| endpoint.verb == verb);
+    let endpoint = endpoint.unwrap_or_else(|| panic!("no endpoint {method} {pattern}"));
+    let value = json!(VALUE).to_string();
+    let ignored = endpoint.ignored_fields([(field, value.as_str())]);
+    let ignored = ignored.map_err(|refusal| refusal.to_string())?;
+    Ok(ignored.into_iter().map(str::to_owned).collect())
+}
+
+fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outcome {
+    // Fields without which some routes stop parsing.
+    let mut body = json!({ "key": "00", "server_id": "a" });
+    let mut query = String::new();
+    match (field.strip_prefix('?'), field.split_once('.')) {
+        (Some(name), _) => query = format!("{name}={}", value.as_str().unwrap_or_default()),
+        (_, Some((object, name))) => body[object] = json!({ name: value }),
+        _ if body.get(field).is_some() => {}
+        _ => body[field] = value,
+    }
+    if pattern == "sys/leases" {
+        query = match field {
+            "?type" => "type=irrevocable".to_owned(),
+            _ => format!("type=irrevocable&{query}"),
+        };
+    }
+    let operation = route::operation(&method.parse().unwrap(), |_| false).unwrap();
+    let path = format!("/v1/{pattern}").replace("{lease_id...}", LEASE_ID);
+    let Found::Route(entry, captures) = route::find(operation, &path) else {
+        panic!("no route {method} {pattern}");
+    };
+    let mut input = input(entry.route.pattern, &body.to_string()).ok().unwrap();
+    input.captures = captures;
+    input.query = Pairs::of_query(&query).ok().unwrap();
+    let declared = match (entry.handler, pattern) {
+        (Handler::Call(call), _) => (call.read)(&mut input).map(|_| call.unsupported),
+        (_, "sys/init") => sys::init_request(&mut input).map(|_| &[][..]),
+        (_, "sys/unseal") => sys::unseal_request(&mut input).map(|_| unsupported::UNSEAL),
+        (_, "sys/storage/raft/join") => sys::join_request(&mut input).map(|_| unsupported::JOIN),
+        _ => panic!("{pattern} takes no fields"),
+    };
+    let warnings = declared.and_then(|declared| input.review(declared));
+    warnings.map_err(|error| error.message)
+}
+
+/// Returns how an endpoint treats a field, in the words of the table.
+fn treatment(endpoint: &str, field: &str, expected: &str) -> String {
+    let (method, path) = endpoint.split_once(' ').unwrap();
+    let mounted = MOUNTS.iter().find_map(|(at, kind, name, version)| {
+        let is_it = |one: &&&Backend| (one.kind, one.name, one.version) == (*kind, *name, *version);
+        Some((ALL.iter().find(is_it)?, path.strip_prefix(at)?))
+    });
+    let outcome = match mounted {
+        Some((backend, pattern)) => send_to_backend(backend, method, pattern, field),
+        // A route that reads a field accepts null, whatever the field's type. One that does not
+        // read it reports it as unknown, or rejects the other value.
+        None if expected == "implemented" => match send_to_route(method, path, field, json!(VALUE))
+        {
+            Err(message) if !message.contains("not supported") => {
+                send_to_route(method, path, field, Value::Null)
+            }
+            outcome => outcome,
+        },
+        None => send_to_route(method, path, field, json!(VALUE)),
+    };
+    let name = field.trim_start_matches('?');
+    let names_it = |warning: &String| warning.split([' ', ',']).any(|word| word == name);
+    match outcome {
+        Ok(warnings) if warnings.iter().any(names_it) => "ignored".to_owned(),
+        Ok(_) => "implemented".to_owned(),
+        Err(message) if message.starts_with(&format!("{name}: ")) => "rejected".to_owned(),
+        Err(message) => message,
+    }
+}
+
+#[test]
+fn every_documented_field_is_implemented_rejected_or_named_in_a_warning() {
+    let (mut endpoint, mut checked, mut wrong) = ("", 0, Vec::new());
+    for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
+        let Some((expected, fields)) = line.strip_prefix("  ").and_then(|row| row.split_once(' '))
+        else {
+            endpoint = line;
+            continue;
+        };
+        for field in fields.split(' ') {
+            checked += 1;
+            let found = treatment(endpoint, field, expected);
+            if found != expected {
+                wrong.push(format!("{endpoint} {field}: {found}, expected {expected}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(checked > 700, "only {checked} fields were checked");
+}

@@ -1,0 +1,131 @@
+//! Fields and query parameters under `sys/` and `auth/token/` that Vault or OpenBao accept and that
+//! are not implemented. `docs/compatibility.md` summarizes them.
+
+use tenure_backends::unsupported::Unsupported;
+
+const NO_PLUGINS: &str = "only built-in backends can be mounted";
+const NO_NAMESPACES: &str = "there is only the root namespace";
+
+const PLUGIN_VERSION: Unsupported =
+    Unsupported::rejected(&["plugin_version", "config.plugin_version"], NO_PLUGINS);
+const QUOTA_ROLE: Unsupported =
+    Unsupported::rejected(&["role"], "quotas apply to a path, not to a login role");
+const CHILD_NAMESPACES: Unsupported =
+    Unsupported::ignored(&["inheritable", "include_child_namespaces"]).with_default("false");
+
+pub const MOUNT: &[Unsupported] = &[
+    PLUGIN_VERSION,
+    Unsupported::rejected(
+        &["config.user_lockout_config"],
+        "enable the auth method first, then set user_lockout_config at its tune endpoint",
+    ),
+    Unsupported::ignored(&["plugin_name", "config.plugin_name", "config.options"]),
+    // It belongs in `config`.
+    Unsupported::ignored(&["force_no_cache", "listing_visibility"]).with_default("false"),
+];
+pub const TUNE: &[Unsupported] = &[
+    PLUGIN_VERSION,
+    // Vault's clients send it with every tune request, and Vault ignores it there too.
+    Unsupported::ignored(&["force_no_cache", "plugin_name"]).with_default("false"),
+];
+pub const TUNE_TOKENS: &[Unsupported] = &[
+    PLUGIN_VERSION,
+    Unsupported::rejected(&["token_type"], "set token_type on a token role instead")
+        .with_default("default-service"),
+    Unsupported::ignored(&[
+        "allowed_response_headers",
+        "audit_non_hmac_request_keys",
+        "audit_non_hmac_response_keys",
+        "description",
+        "external_entropy_access",
+        "force_no_cache",
+        "listing_visibility",
+        "local",
+        "options",
+        "passthrough_request_headers",
+        "plugin_name",
+        "seal_wrap",
+    ])
+    .with_default("false"),
+];
+pub const TOKEN_ROLE: &[Unsupported] = &[Unsupported::rejected(
+    &["allowed_entity_aliases"],
+    "a token always belongs to the entity of the token that creates it",
+)];
+pub const POLICY: &[Unsupported] = &[
+    Unsupported::rejected(&["ttl"], "policies do not expire").with_default("0"),
+    Unsupported::rejected(&["expiration"], "policies do not expire"),
+    Unsupported::rejected(&["cas"], "policies have no versions to check"),
+    Unsupported::rejected(&["cas_required"], "policies have no versions to check")
+        .with_default("false"),
+    Unsupported::rejected(
+        &[
+            "allow_slashes_in_identity_templates",
+            "allow_wildcards_in_identity_templates",
+        ],
+        "identity templates never expand to slashes or wildcards",
+    )
+    .with_default("false"),
+];
+pub const CAPABILITIES: &[Unsupported] =
+    &[Unsupported::rejected(&["namespace"], NO_NAMESPACES).with_default("root")];
+pub const LEASE_BY_ID: &[Unsupported] = &[Unsupported::rejected(
+    &["url_lease_id"],
+    "put the lease ID in the path, or use lease_id",
+)];
+pub const LIST_LEASES: &[Unsupported] = &[
+    CHILD_NAMESPACES,
+    Unsupported::rejected(&["prefix"], "put the prefix in the path"),
+];
+pub const COUNT_LEASES: &[Unsupported] = &[CHILD_NAMESPACES];
+pub const RATE_LIMIT: &[Unsupported] = &[
+    QUOTA_ROLE,
+    CHILD_NAMESPACES,
+    Unsupported::rejected(&["group_by"], "requests are counted per client address")
+        .with_default("ip"),
+    Unsupported::rejected(
+        &["secondary_rate"],
+        "requests are counted per client address",
+    )
+    .with_default("0"),
+];
+pub const LEASE_COUNT_QUOTA: &[Unsupported] = &[QUOTA_ROLE, CHILD_NAMESPACES];
+pub const QUOTA_CONFIG: &[Unsupported] = &[
+    Unsupported::rejected(
+        &["enable_rate_limit_audit_logging"],
+        "rate-limited requests are not audited",
+    )
+    .with_default("false"),
+    Unsupported::rejected(
+        &["absolute_rate_limit_exempt_paths"],
+        "use rate_limit_exempt_paths",
+    ),
+];
+pub const LIST_SECRETS: &[Unsupported] = &[Unsupported::rejected(
+    &["exclude_deleted"],
+    "a list includes secrets whose latest version is deleted",
+)
+.with_default("false")];
+pub const REMOVE_PEER: &[Unsupported] = &[Unsupported::ignored(&["dr_operation_token"])];
+pub const START_REKEY: &[Unsupported] = &[Unsupported::ignored(&["nonce"])];
+pub const UNSEAL: &[Unsupported] = &[Unsupported::rejected(
+    &["migrate"],
+    "a cluster keeps the seal type it was initialized with",
+)
+.with_default("false")];
+pub const JOIN: &[Unsupported] = &[
+    Unsupported::rejected(
+        &["auto_join", "auto_join_scheme"],
+        "cloud discovery is not implemented; set leader_api_addr",
+    ),
+    Unsupported::rejected(&["non_voter"], "every member becomes a voter").with_default("false"),
+    // Peers authenticate each other by their keys, not by certificates.
+    Unsupported::ignored(&[
+        "leader_ca_cert",
+        "leader_client_cert",
+        "leader_client_key",
+        "leader_tls_servername",
+    ]),
+    Unsupported::ignored(&["auto_join_port"]).with_default("0"),
+    Unsupported::ignored(&["retry"]).with_default("false"),
+];

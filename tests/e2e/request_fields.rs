@@ -1,0 +1,559 @@
+//! A request does what it says, or reports what it left out: over HTTP, over gRPC and in the CLI.
+
+use std::process::Output;
+
+use serde_json::{Value, json};
+use tenure_client::{Client, Secret, proto};
+use tenure_tests::ports::free_address;
+use tenure_tests::server_cluster::{Outcome, SOON, tenure_binary, until};
+use tenure_tests::{Process, Scenario};
+
+use crate::http_client::Http;
+use crate::{ensure, run, text};
+
+const ROOT: &str = "request-fields-root";
+
+/// A development server, with a root client for each protocol.
+struct DevServer {
+    _process: Process,
+    address: String,
+    home: std::path::PathBuf,
+    http: Http,
+    grpc: Client,
+}
+
+impl DevServer {
+    async fn start(scenario: &Scenario) -> Outcome<Self> {
+        let (socket, home) = (free_address(), scenario.dir().to_owned());
+        let mut command = tenure_tests::command(tenure_binary()?);
+        command.args(["server", "-dev", "-dev-no-store-token"]);
+        command.arg(format!("-dev-listen-address={socket}"));
+        command.arg(format!("-dev-root-token-id={ROOT}"));
+        command.env("HOME", &home).env("TMPDIR", &home);
+        let process = Process::spawn(command, &scenario.logs(), "dev").map_err(text)?;
+        let http = until("secret/ is mounted", SOON, async || {
+            let mut http = Http::plain(socket, ROOT).await?;
+            http.ask("GET", "sys/mounts/secret", "")
+                .await?
+                .must_be(200)?;
+            Ok::<_, String>(http)
+        })
+        .await?;
+        let address = format!("http://{socket}");
+        let grpc = Client::builder().addresses([address.as_str()]);
+        let grpc = grpc
+            .token(Secret::new(ROOT.to_owned()))
+            .build()
+            .map_err(text)?;
+        Ok(Self {
+            _process: process,
+            address,
+            home,
+            http,
+            grpc,
+        })
+    }
+
+    /// Sends a request over HTTP, checks its status and returns its body.
+    async fn expect(&mut self, status: u16, verb: &str, path: &str, body: Value) -> Outcome<Value> {
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        let answer = self.http.ask(verb, path, &body).await?;
+        Ok(answer
+            .must_be(status)
+            .map_err(|error| format!("{verb} {path}: {error}"))?
+            .json())
+    }
+
+    async fn grpc_write(
+        &self,
+        path: &str,
+        body: &Value,
+    ) -> Result<proto::WriteResponse, tenure_client::Error> {
+        let request = proto::WriteRequest {
+            path: path.to_owned(),
+            data: body.to_string().into_bytes(),
+            ..Default::default()
+        };
+        self.grpc.write(request).await
+    }
+
+    /// Runs the CLI, checks its exit code, and returns its standard output and standard error.
+    fn cli_as(&self, token: &str, code: i32, line: &str) -> Outcome<(String, String)> {
+        let mut command = tenure_tests::command(tenure_binary()?);
+        command.args(line.split(' ')).env("HOME", &self.home);
+        command
+            .env("TENURE_ADDR", &self.address)
+            .env("TENURE_TOKEN", token);
+        let Output {
+            status,
+            stdout,
+            stderr,
+        } = command.output().map_err(text)?;
+        let [out, err] = [stdout, stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        ensure(status.code() == Some(code), || {
+            format!("{line}: {status}: {out} {err}")
+        })?;
+        Ok((out, err))
+    }
+
+    fn cli(&self, line: &str) -> Outcome<(String, String)> {
+        self.cli_as(ROOT, 0, line)
+    }
+}
+
+fn contains(whole: impl ToString, part: &str) -> Outcome<()> {
+    let whole = whole.to_string();
+    ensure(whole.contains(part), || {
+        format!("{part:?} is not in {whole}")
+    })
+}
+
+fn equal(found: &Value, expected: &Value) -> Outcome<()> {
+    ensure(found == expected, || {
+        format!("{found}, expected {expected}")
+    })
+}
+
+#[test]
+fn unsupported_fields_are_rejected_and_change_nothing() {
+    run("request_fields::rejected", async |scenario| {
+        let mut server = DevServer::start(scenario).await?;
+        for line in [
+            "auth enable userpass",
+            "auth enable aws",
+            "secrets enable transit",
+            "write auth/userpass/users/u password=old",
+        ] {
+            server.cli(line)?;
+        }
+        let policy = json!({ "policy": r#"path "a" { capabilities = ["read"] }"# });
+        let role = json!({ "bound_iam_principal_arn": "arn:aws:iam::123456789012:role/*" });
+        let plaintext = json!({ "plaintext": "YQ==" });
+        let quota = json!({ "rate": 10_000, "path": "secret/" });
+        // Write path, read path, valid body, field, rejected value, default value.
+        for (path, read, mut body, field, value, default) in [
+            (
+                "sys/policies/acl/a",
+                None,
+                policy.clone(),
+                "ttl",
+                json!("1h"),
+                json!(0),
+            ),
+            ("sys/policy/b", None, policy, "cas", json!(0), Value::Null),
+            (
+                "sys/quotas/rate-limit/q",
+                None,
+                quota,
+                "group_by",
+                json!("none"),
+                json!("ip"),
+            ),
+            (
+                "auth/token/roles/r",
+                None,
+                json!({}),
+                "allowed_entity_aliases",
+                json!(["a"]),
+                json!([]),
+            ),
+            (
+                "auth/aws/role/r",
+                None,
+                role,
+                "bound_vpc_id",
+                json!("vpc-1"),
+                json!([]),
+            ),
+            (
+                "auth/userpass/users/v",
+                None,
+                json!({ "password": "p" }),
+                "token_strictly_bind_ip",
+                json!(true),
+                json!(false),
+            ),
+            (
+                "transit/encrypt/k",
+                Some("transit/keys/k"),
+                plaintext,
+                "padding_scheme",
+                json!("pkcs1v15"),
+                json!("oaep"),
+            ),
+        ] {
+            let message = format!("{field}: not supported");
+            body[field] = value;
+            contains(
+                server.expect(400, "POST", path, body.clone()).await?,
+                &message,
+            )?;
+            let error = server.grpc_write(path, &body).await.err();
+            contains(error.ok_or(format!("gRPC accepted {field}"))?, &message)?;
+            server
+                .expect(404, "GET", read.unwrap_or(path), Value::Null)
+                .await?;
+            body[field] = default;
+            let written = server.grpc_write(path, &body).await.map_err(text)?;
+            equal(&json!(written.warnings), &json!([]))?;
+        }
+        let in_batch = json!({ "batch_input": [{ "plaintext": "YQ==", "nonce": "YQ==" }] });
+        for (verb, path, body, field) in [
+            (
+                "POST",
+                "auth/userpass/users/u",
+                json!({ "password_hash": "$2a$10$x" }),
+                "password_hash",
+            ),
+            ("POST", "transit/encrypt/k", in_batch, "nonce"),
+            (
+                "POST",
+                "sys/leases/revoke/a/b",
+                json!({ "lease_id": "a/c" }),
+                "lease_id",
+            ),
+            (
+                "POST",
+                "secret/data/a?recover_snapshot_id=1",
+                json!({ "data": {} }),
+                "recover_snapshot_id",
+            ),
+            (
+                "GET",
+                "secret/data/a?read_snapshot_id=1",
+                Value::Null,
+                "read_snapshot_id",
+            ),
+            (
+                "GET",
+                "transit/export/hmac-key/k?version=1",
+                Value::Null,
+                "version",
+            ),
+            (
+                "LIST",
+                "secret/metadata?exclude_deleted=true",
+                Value::Null,
+                "exclude_deleted",
+            ),
+        ] {
+            contains(
+                server.expect(400, verb, path, body).await?,
+                &format!("{field}: "),
+            )?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn ignored_fields_are_named_and_aliases_are_used() {
+    run("request_fields::ignored", async |scenario| {
+        let mut server = DevServer::start(scenario).await?;
+        for line in [
+            "secrets enable transit",
+            "auth enable approle",
+            "kv put secret/a k=v",
+            "write transit/keys/k exportable=true allow_plaintext_backup=true",
+        ] {
+            server.cli(line)?;
+        }
+        let batch = json!({ "associated_data": "YQ==", "batch_input": [{ "plaintext": "", "contxt": "" }] });
+        for (verb, path, body, expected) in [
+            (
+                "POST",
+                "auth/approle/role/r",
+                json!({ "token_tll": 1 }),
+                vec!["fields were ignored: token_tll"],
+            ),
+            (
+                "POST",
+                "auth/token/create?ttl=1m",
+                json!({ "tll": 1 }),
+                vec![
+                    "fields were ignored: tll",
+                    "query parameters were ignored: ttl",
+                ],
+            ),
+            (
+                "GET",
+                "sys/mounts?a%0A=1",
+                Value::Null,
+                vec![r#"query parameters were ignored: "a\n""#],
+            ),
+            (
+                "GET",
+                "secret/data/a?verison=1",
+                Value::Null,
+                vec!["fields were ignored: verison"],
+            ),
+            (
+                "LIST",
+                "secret/metadata?limit=1&aftr=a",
+                Value::Null,
+                vec!["query parameters were ignored: aftr"],
+            ),
+            (
+                "DELETE",
+                "secret/data/a",
+                json!({ "versions": [1] }),
+                vec!["fields were ignored: versions"],
+            ),
+            (
+                "POST",
+                "sys/unseal",
+                json!({ "reset": true, "kye": 1 }),
+                vec!["fields were ignored: kye"],
+            ),
+            (
+                "POST",
+                "transit/encrypt/k",
+                batch,
+                vec![
+                    "fields of batch_input items were ignored: contxt",
+                    "fields outside batch_input were ignored: associated_data",
+                ],
+            ),
+        ] {
+            let expected: Vec<_> = expected
+                .iter()
+                .map(|rest| format!("these {rest}"))
+                .collect();
+            equal(
+                &server.expect(200, verb, path, body).await?["warnings"],
+                &json!(expected),
+            )?;
+        }
+
+        let backup = server.cli("read -field=backup transit/backup/k")?.0;
+        server
+            .expect(
+                204,
+                "POST",
+                "transit/restore",
+                json!({ "backup": backup, "name": "copy" }),
+            )
+            .await?;
+        server.cli("read transit/keys/copy")?;
+
+        let entity = server.cli("write -field=id identity/entity name=e")?.0;
+        let accessor = server.cli("read -field=accessor sys/auth/approle")?.0;
+        let alias = json!({ "name": "a", "entity_id": entity, "mount_accessor": accessor });
+        let alias = server
+            .expect(200, "POST", "identity/entity-alias", alias)
+            .await?;
+        equal(&alias["data"]["canonical_id"], &json!(entity))?;
+
+        let token = server
+            .cli("token create -wrap-ttl=1m -field=wrapping_token")?
+            .0;
+        let path = format!("sys/wrapping/lookup?token={token}");
+        let found = server.expect(200, "GET", &path, Value::Null).await?;
+        equal(&found["data"]["creation_path"], &json!("auth/token/create"))
+    });
+}
+
+/// Terraform replaces a resource when one of these reads back differently.
+#[test]
+fn settings_read_back_as_they_were_written() {
+    run("request_fields::read_back", async |scenario| {
+        let mut server = DevServer::start(scenario).await?;
+        let flags = ["seal_wrap", "local", "external_entropy_access"];
+        let config = json!({
+            "force_no_cache": true,
+            "listing_visibility": "unauth",
+            "passthrough_request_headers": ["X-A"],
+            "allowed_response_headers": ["X-B"],
+        });
+        for (group, path, kind) in [
+            ("secrets", "sys/mounts", "generic"),
+            ("auth", "sys/auth", "approle"),
+        ] {
+            let mut body = json!({ "type": kind, "config": config });
+            flags.iter().for_each(|flag| body[*flag] = json!(true));
+            server
+                .expect(204, "POST", &format!("{path}/http"), body)
+                .await?;
+            server.cli(&format!(
+                "{group} enable -path=cli -seal-wrap -local -external-entropy-access -force-no-cache \
+                 -listing-visibility=unauth -passthrough-request-headers=X-A -allowed-response-headers=X-B {kind}"
+            ))?;
+            let over_http = server.expect(200, "GET", path, Value::Null).await?["data"].take();
+            let over_grpc = server.cli(&format!("{group} list -format=json"))?.0;
+            let over_grpc: Value = serde_json::from_str(&over_grpc).map_err(text)?;
+            equal(&over_http["http/"]["type"], &json!(kind))?;
+            for mount in [
+                &over_http["http/"],
+                &over_http["cli/"],
+                &over_grpc["http/"],
+                &over_grpc["cli/"],
+            ] {
+                flags
+                    .iter()
+                    .try_for_each(|flag| equal(&mount[*flag], &json!(true)))?;
+                for (name, value) in config.as_object().into_iter().flatten() {
+                    equal(&mount["config"][name], value)?;
+                }
+            }
+            // As Terraform clears a list.
+            let tune = json!({ "passthrough_request_headers": [""], "force_no_cache": false });
+            server
+                .expect(204, "POST", &format!("{path}/cli/tune"), tune)
+                .await?;
+            server.cli(&format!("{group} tune -local=false cli"))?;
+            let tuned = server
+                .expect(200, "GET", &format!("{path}/cli"), Value::Null)
+                .await?;
+            let config = &tuned["config"];
+            equal(
+                &json!([
+                    tuned["local"],
+                    tuned["seal_wrap"],
+                    config["force_no_cache"],
+                    config["passthrough_request_headers"]
+                ]),
+                &json!([false, true, true, null]),
+            )?;
+        }
+        server.cli("write auth/http/role/r token_ttl=1h")?;
+        let accessor = server
+            .cli(
+                "write -field=secret_id_accessor auth/http/role/r/secret-id cidr_list=10.1.2.3/16",
+            )?
+            .0;
+        let lookup = format!(
+            "write -field=cidr_list auth/http/role/r/secret-id-accessor/lookup secret_id_accessor={accessor}"
+        );
+        contains(server.cli(&lookup)?.0, "[10.1.2.3/16]")
+    });
+}
+
+#[test]
+fn the_cli_prints_every_part_of_a_response() {
+    run("request_fields::cli_output", async |scenario| {
+        let server = DevServer::start(scenario).await?;
+        let mut token = server
+            .cli("write -wrap-ttl=1m -field=wrapping_token sys/wrapping/wrap k=kept")?
+            .0;
+        // Each rewrap spends the token, so the next one works only if the new token was printed.
+        for flag in [
+            "-format=table",
+            "-format=json",
+            "-format=yaml",
+            "-field=wrapping_token",
+            "-wrap-ttl=1m",
+        ] {
+            let (out, err) = server.cli(&format!(
+                "write {flag} sys/wrapping/rewrap token={token} extra=1"
+            ))?;
+            contains(format!("{out}{err}"), "were ignored: extra")?;
+            let printed = out
+                .split([' ', '"', '\n'])
+                .find(|word| word.starts_with("hvs."));
+            token = printed
+                .ok_or(format!("{flag} printed no token: {out}"))?
+                .to_owned();
+        }
+        contains(server.cli(&format!("unwrap -field=k {token}"))?.0, "kept")?;
+
+        for line in ["secrets enable transit", "kv put secret/a k=v"] {
+            server.cli(line)?;
+        }
+        for line in [
+            "write FORMAT auth/token/create extra=1",
+            "write FORMAT auth/token/roles/r extra=1",
+            "write FORMAT secret/config extra=1",
+            "patch FORMAT secret/metadata/a extra=1",
+            "read FORMAT secret/data/a extra=1",
+            "read FORMAT sys/mounts extra=1",
+        ] {
+            contains(
+                server.cli(&line.replace("FORMAT", "-format=table"))?.1,
+                "ignored: extra",
+            )?;
+            contains(
+                server.cli(&line.replace("FORMAT", "-format=yaml"))?.0,
+                "ignored: extra",
+            )?;
+            let out = server.cli(&line.replace("FORMAT", "-format=json"))?.0;
+            let out: Value = serde_json::from_str(&out).map_err(text)?;
+            contains(&out["warnings"], "ignored: extra")?;
+        }
+        let (out, err) = server.cli("write -field=token auth/token/create extra=1")?;
+        contains(out, "hvs.")?;
+        contains(err, "ignored: extra")?;
+
+        let batch = server.home.join("batch.json");
+        std::fs::write(
+            &batch,
+            r#"{"batch_input":[{"plaintext":"YQ=="},{"plaintext":"!"}]}"#,
+        )
+        .map_err(text)?;
+        let line = format!("write transit/encrypt/k @{}", batch.display());
+        let (out, err) = server.cli_as(ROOT, 2, &line)?;
+        contains(out, "vault:v1:")?;
+        contains(err, "some items of the batch failed")
+    });
+}
+
+#[test]
+fn lease_requests_without_sudo_say_that_they_cover_only_the_callers_leases() {
+    run("request_fields::own_leases", async |scenario| {
+        let mut server = DevServer::start(scenario).await?;
+        server
+            .grpc
+            .write_policy("service", crate::SERVICE)
+            .await
+            .map_err(text)?;
+        let token = server.cli("token create -policy=service -field=token")?.0;
+        let grant = "write -field=lease_id sys/leases/grant/app ttl=1h";
+        let other = server.cli(grant)?.0;
+        let own = server.cli_as(&token, 0, grant)?.0;
+
+        contains(
+            server.cli_as(&token, 0, "lease list app")?.1,
+            "own leases were listed",
+        )?;
+        contains(
+            server.cli_as(&token, 0, "lease count app")?.1,
+            "own leases were counted",
+        )?;
+        server.http.with(&token);
+        for (verb, path, done) in [
+            ("LIST", "sys/leases/lookup/app", "listed"),
+            ("GET", "sys/leases/count", "counted"),
+        ] {
+            let response = server.expect(200, verb, path, Value::Null).await?;
+            contains(&response["warnings"], &format!("own leases were {done}"))?;
+        }
+
+        let warning = "only the caller's own leases were revoked";
+        let (out, err) = server.cli_as(&token, 0, "lease revoke -prefix app")?;
+        contains(&out, "only your own leases")?;
+        contains(err, warning)?;
+        server.cli_as(ROOT, 2, &format!("lease lookup {own}"))?;
+        server.cli(&format!("lease lookup {other}"))?;
+        let path = "sys/leases/revoke-prefix/app";
+        for (status, body) in [(200, Value::Null), (202, json!({ "sync": false }))] {
+            contains(
+                &server.expect(status, "POST", path, body).await?["warnings"],
+                warning,
+            )?;
+        }
+
+        server.http.with(ROOT);
+        server.expect(204, "POST", path, Value::Null).await?;
+        let whole = server
+            .grpc
+            .revoke_prefix_with_response("app")
+            .await
+            .map_err(text)?;
+        ensure(whole == proto::RevokePrefixResponse::default(), || {
+            format!("{whole:?}")
+        })
+    });
+}
