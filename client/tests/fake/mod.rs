@@ -991,7 +991,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         let under = format!("{prefix}/");
         state.leases.retain(|id, _| !id.starts_with(&under));
         state.last_prefix = Some(prefix);
-        Ok(Response::new(v1::RevokePrefixResponse {}))
+        Ok(Response::new(v1::RevokePrefixResponse::default()))
     }
 
     /// Two a page.
@@ -1015,6 +1015,7 @@ impl v1::lease_service_server::LeaseService for Fake {
             leases: leases.collect(),
             next_page_token,
             revision: 1,
+            warnings: Vec::new(),
         }))
     }
 
@@ -1030,6 +1031,7 @@ impl v1::lease_service_server::LeaseService for Fake {
             count: page.len() as u64,
             next_page_token,
             groups: Vec::new(),
+            warnings: Vec::new(),
         }))
     }
 
