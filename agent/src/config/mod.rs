@@ -7,6 +7,8 @@ pub mod keys;
 mod options;
 
 #[cfg(test)]
+mod mode_tests;
+#[cfg(test)]
 mod tests;
 
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@ use tenure_edge::config::{Environment, LogFormat, LogLevel};
 use super::{AgentConfig, Options};
 
 /// Loads a text as the one file of an agent.
-fn load(text: &str, env: &Environment) -> Result<AgentConfig, String> {
+pub(super) fn load(text: &str, env: &Environment) -> Result<AgentConfig, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("agent.hcl");
     std::fs::write(&path, text).unwrap();
@@ -17,7 +17,7 @@ fn load(text: &str, env: &Environment) -> Result<AgentConfig, String> {
     AgentConfig::load(&options, env).map_err(|error| error.to_string().replace(&shown, ""))
 }
 
-fn nothing() -> Environment {
+pub(super) fn nothing() -> Environment {
     Environment::of([], None)
 }
 

@@ -68,7 +68,7 @@ impl<'a> SecretFile<'a> {
         if let Some(mode) = annotations.own(&table::PERMS, Some(name)) {
             let number = u32::from_str_radix(mode, 8);
             if number.is_err() || number.is_ok_and(|number| number > MODE_MAX) {
-                let problem = format!("{mode:?} is no mode such as 0400");
+                let problem = format!("{mode:?} is not a valid file mode; use octal, such as 0400");
                 return Err(annotations.refuse(&table::PERMS, Some(name), problem));
             }
         }

@@ -3,16 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tenure_core::hcl::{NodeKind, Scalar, number};
 use tenure_edge::config::defaults::SECOND;
 use tenure_edge::config::keys::{PATH, TEXT, Table, Takes, key, needed, no, none};
-use tenure_edge::config::{ConfigError, Section, Value, as_string};
+use tenure_edge::config::{ConfigError, PERMISSION_BITS, Section, as_string};
 
 /// Wrapped answers wait for at most so long.
 pub(crate) const WRAP_TTL: Takes = Takes::Duration(SECOND, Duration::from_secs(32 * 86_400));
 /// Who may read the token where nobody says: the agent's user and its group, as in Vault.
 const MODE: u32 = 0o640;
-const MODE_MAX: i128 = 0o777;
 
 /// `auto_auth { sink … }`.
 pub const SINK: Table = Table {
@@ -77,7 +75,7 @@ pub const FILE: Table = Table {
         ),
         key(
             "mode",
-            Takes::Text("permissions, such as `0640`"),
+            Takes::Text("[file mode](agent-templates.md#file-modes), such as `\"0640\"`"),
             || "0640".into(),
             "Who may read it.",
         ),
@@ -176,7 +174,7 @@ impl FileConfig {
         if path.value.file_name().is_none() {
             return Err(section.error_at(path.origin, "path", "names no file"));
         }
-        let mode = section.parse("mode", as_mode)?;
+        let mode = section.mode("mode", PERMISSION_BITS)?;
         // Their table keeps them within what the type holds.
         let mut id = |key| -> Result<_, ConfigError> {
             Ok(section.number(key)?.and_then(|id| u32::try_from(id).ok()))
@@ -185,27 +183,11 @@ impl FileConfig {
         section.finish(warnings)?;
         Ok(Self {
             path: path.value,
-            mode: mode.map_or(MODE, |set| set.value),
+            mode: mode.unwrap_or(MODE),
             owner,
             group,
         })
     }
-}
-
-/// `0640`, `"0640"` and, as JSON has no such numbers, `416`.
-fn as_mode(value: &Value) -> Result<u32, String> {
-    let whole = match &value.kind {
-        NodeKind::Number(digits) => match number(digits) {
-            Some(Scalar::Whole(number)) => Some(number),
-            _ => None,
-        },
-        NodeKind::Text(word) => i128::from_str_radix(&word.text, 8).ok(),
-        _ => None,
-    };
-    whole
-        .filter(|mode| (0..=MODE_MAX).contains(mode))
-        .and_then(|mode| u32::try_from(mode).ok())
-        .ok_or_else(|| "is no mode of a file: write it as 0640".to_owned())
 }
 
 impl EncryptionConfig {

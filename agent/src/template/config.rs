@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use tenure_core::hcl::NodeKind;
 use tenure_edge::config::{
-    ConfigError, Section, Set, Value, as_bool, as_group, as_mode, as_string, as_user,
+    ConfigError, MODE_BITS, Section, Set, Value, as_bool, as_group, as_string, as_user,
 };
 
 use super::command::Command;
@@ -227,7 +227,7 @@ fn file_template(
     let file = Destination {
         path: destination.ok_or_else(|| section.error("destination", "is needed"))?,
         with_folder: flag(&mut section, "create_dest_dirs", true)?,
-        mode: value(section.parse("perms", as_mode)?),
+        mode: section.mode("perms", MODE_BITS)?,
         user: user.or(value(section.parse("uid", as_user)?)),
         group: group.or(value(section.parse("gid", as_group)?)),
         backup: section.flag("backup")?,

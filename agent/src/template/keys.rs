@@ -77,7 +77,7 @@ pub const TEMPLATE: Table = Table {
         ),
         key(
             "perms",
-            Takes::Text("octal digits, such as `0640`"),
+            Takes::Text("[file mode](agent-templates.md#file-modes), such as `\"0640\"`"),
             || "those of the file; 0644 for a new one".into(),
             "The mode of the file.",
         ),

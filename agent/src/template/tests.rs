@@ -343,7 +343,7 @@ fn stanzas_say_what_is_wrong_with_them() {
         ),
         (
             format!("template {{ {file} perms = \"rw\" }}"),
-            "perms: \"rw\" is no mode",
+            "perms: \"rw\" is not a valid file mode",
         ),
         (
             format!("template {{ {file} command = [] }}"),

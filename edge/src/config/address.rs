@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::error::ConfigError;
+use super::mode::MODE_BITS;
 use super::section::Section;
 use super::values::{Value, as_string};
 
@@ -64,7 +65,7 @@ impl fmt::Display for ListenAddress {
 
 pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigError> {
     let path = section.parse("address", |v| as_string(v).map(PathBuf::from))?;
-    let mode = section.parse("socket_mode", as_mode)?;
+    let mode = section.mode("socket_mode", MODE_BITS)?;
     let user = section.parse("socket_user", as_user)?;
     let group = section.parse("socket_group", as_group)?;
     let path = path.ok_or_else(|| section.error("address", "is needed: the path of the socket"))?;
@@ -76,18 +77,10 @@ pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigErro
     };
     Ok(UnixAddress {
         path: path.value,
-        mode: mode.map_or(usual, |set| set.value),
+        mode: mode.unwrap_or(usual),
         user: user.map(|set| set.value),
         group: group.map(|set| set.value),
     })
-}
-
-/// The mode of a file: octal digits, as `chmod` takes them.
-pub fn as_mode(value: &Value) -> Result<u32, String> {
-    let text = as_string(value)?;
-    let mode = u32::from_str_radix(&text, 8).ok();
-    let mode = mode.filter(|mode| *mode <= 0o7777);
-    mode.ok_or_else(|| format!("{text:?} is no mode such as 0600"))
 }
 
 /// A user of this machine, by name or number.

@@ -300,7 +300,10 @@ fn bad_input_is_refused_with_key_and_line() {
             "only listener \"tcp\" and \"unix\"",
         ),
         (unix(""), "listener \"unix\": address: is needed"),
-        (unix("address = \"/s\"\n socket_mode = \"rw\""), "no mode"),
+        (
+            unix("address = \"/s\"\n socket_mode = \"rw\""),
+            "not a valid file mode",
+        ),
         (
             unix("address = \"/s\"\n socket_user = \"no one at all\""),
             "is not in /etc/passwd: write its number",

@@ -52,8 +52,16 @@ fn refusals_name_the_annotation() {
             json!("../token"),
             "leads out of /vault/secrets",
         ),
-        ("agent-inject-perms-db", json!("0999"), "is no mode"),
-        ("agent-inject-perms-db", json!("4755"), "is no mode"),
+        (
+            "agent-inject-perms-db",
+            json!("0999"),
+            "is not a valid file mode",
+        ),
+        (
+            "agent-inject-perms-db",
+            json!("4755"),
+            "is not a valid file mode",
+        ),
         (
             "agent-inject-secret-DB",
             json!("kv/db"),
