@@ -1,8 +1,9 @@
 //! A real PostgreSQL, started by the test that needs it: on a port of its own, in a folder that goes with it. It runs as
 //! nobody if the test is root's, since it refuses root.
 
+use std::fs::Permissions;
 use std::net::SocketAddr;
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -37,11 +38,21 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-/// Where Debian has the programs of a server; `None`: they aren't installed.
+/// Returns the directory of PostgreSQL's programs: `TENURE_TEST_POSTGRES_BIN` if it is set, or else the first
+/// directory with a server among that of `pg_config` and Debian's newest. Returns `None` if there is no server.
 pub fn programs() -> Option<PathBuf> {
-    let versions = std::fs::read_dir("/usr/lib/postgresql").ok()?;
-    let folders = versions.flatten().map(|version| version.path().join("bin"));
-    folders.filter(|bin| bin.join("postgres").is_file()).max()
+    if let Some(directory) = std::env::var_os("TENURE_TEST_POSTGRES_BIN") {
+        return Some(directory.into());
+    }
+    // `pg_config` can be installed without a server.
+    let has_server = |directory: &PathBuf| directory.join("postgres").is_file();
+    let reported = checked(crate::command("pg_config").arg("--bindir").output());
+    let reported = reported.map(|output| String::from_utf8_lossy(&output.stdout).trim().into());
+    reported.ok().filter(has_server).or_else(|| {
+        let versions = std::fs::read_dir("/usr/lib/postgresql").ok()?;
+        let directories = versions.flatten().map(|version| version.path().join("bin"));
+        directories.filter(has_server).max()
+    })
 }
 
 impl Postgres {
@@ -55,7 +66,21 @@ impl Postgres {
         Self::start_logging(logs, "none")
     }
 
-    fn start_logging(logs: &Path, logged: &'static str) -> Outcome<Self> {
+    /// Starts a streaming standby of this server.
+    pub fn start_standby(&self, logs: &Path) -> Outcome<Self> {
+        let mut standby = Self::new(logs, self.logged)?;
+        let mut backup = standby.command("pg_basebackup");
+        backup.env("PGPASSWORD", ADMIN.1);
+        backup.args(["--no-sync", "-R", "-c", "fast", "-U", ADMIN.0]);
+        backup.arg("-h").arg(self.address.ip().to_string());
+        backup.arg("-p").arg(self.address.port().to_string());
+        checked(backup.arg("-D").arg(standby.data()).output())?;
+        standby.resume()?;
+        Ok(standby)
+    }
+
+    /// Reserves an address and a directory.
+    fn new(logs: &Path, logged: &'static str) -> Outcome<Self> {
         let programs = programs().ok_or("PostgreSQL isn't installed: run .ci/setup --tests")?;
         let folder = tempfile::Builder::new()
             .prefix("tenure-postgres-")
@@ -64,14 +89,18 @@ impl Postgres {
         if geteuid().is_root() {
             chown(folder.path(), Some(NOBODY), Some(NOBODY)).map_err(text)?;
         }
-        let mut server = Self {
+        Ok(Self {
             address: ports::free_address(),
             programs,
             logs: logs.to_owned(),
             logged,
             process: None,
             folder,
-        };
+        })
+    }
+
+    fn start_logging(logs: &Path, logged: &'static str) -> Outcome<Self> {
+        let mut server = Self::new(logs, logged)?;
         let password = server.folder.path().join("password");
         std::fs::write(&password, ADMIN.1).map_err(text)?;
         let mut init = server.command("initdb");
@@ -129,6 +158,35 @@ impl Postgres {
         let process = Process::spawn(command, &self.logs, "postgres").map_err(text)?;
         self.process = Some(process);
         try_eventually(BOUND, || self.sql("SELECT 1").map(drop))
+    }
+
+    /// Returns whether this is PostgreSQL 16 or later, where managing a role takes ADMIN OPTION on it.
+    pub fn needs_admin_option(&self) -> Outcome<bool> {
+        Ok(self.sql("SELECT current_setting('server_version_num')::int >= 160000")? == "t")
+    }
+
+    /// Restarts the server with a new first line in `pg_hba.conf`.
+    pub fn prepend_hba_rule(&mut self, rule: &str) -> Outcome<()> {
+        let path = self.data().join("pg_hba.conf");
+        let rules = std::fs::read_to_string(&path).map_err(text)?;
+        std::fs::write(path, format!("{rule}\n{rules}")).map_err(text)?;
+        self.stop()?;
+        self.resume()
+    }
+
+    /// Restarts the server with TLS, using a certificate and key in PEM.
+    pub fn enable_tls(&mut self, certificate: &str, key: &str) -> Outcome<()> {
+        for (name, pem) in [("server.crt", certificate), ("server.key", key)] {
+            let path = self.data().join(name);
+            std::fs::write(&path, pem).map_err(text)?;
+            std::fs::set_permissions(&path, Permissions::from_mode(0o600)).map_err(text)?;
+            if geteuid().is_root() {
+                chown(&path, Some(NOBODY), Some(NOBODY)).map_err(text)?;
+            }
+        }
+        self.sql("ALTER SYSTEM SET ssl = on")?;
+        self.stop()?;
+        self.resume()
     }
 
     /// Runs a statement as superuser, and gives what it says: rows are lines.
