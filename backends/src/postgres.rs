@@ -43,6 +43,8 @@ pub enum PostgresWork {
     LogIn,
     /// The same, for a server that nobody uses yet: no session is kept.
     Try,
+    /// Like `Try`, and also checks that the user can revoke the users that the connection has created.
+    CheckAdmin,
     /// These statements, in one transaction.
     Run(Statements),
 }
@@ -67,8 +69,12 @@ pub struct Statements {
 pub struct EndedUser {
     /// Its name.
     pub name: String,
-    /// Statements that end it, with places; none: all that it owns goes with it.
+    /// Its revocation statements, with placeholders. Without any, its objects are reassigned and it is dropped.
     pub texts: Vec<String>,
+    /// The path that issued it. The objects of users from the same path are reassigned to the same owner.
+    pub source: String,
+    /// Whether an earlier attempt to revoke it failed.
+    pub is_retry: bool,
 }
 
 impl PostgresCall {

@@ -136,12 +136,22 @@ pub const SEAL_REQUEST_MS_MAX: u64 = 10_000;
 /// Most bytes of its answer: a key and what is said around it.
 pub const SEAL_ANSWER_BYTES_MAX: usize = 1 << 20;
 pub use tenure_outbound::limits::OUTSIDE_REQUEST_MS_MAX;
-/// Longest wait for a connection to a database, from its name to the login.
+/// Time limit for logging in at one address of a database host, unless `connect_timeout` sets another.
 pub const DATABASE_CONNECT_MS_MAX: u64 = 5_000;
 /// Longest statement there, by the clock of the database.
 pub const DATABASE_STATEMENT_MS_MAX: u64 = 10_000;
 /// Longest wait for a table whose owner is being ended: meanwhile nobody else is made or ended there.
 pub const DATABASE_TABLE_WAIT_MS_MAX: u64 = 2_000;
+/// How long Tenure waits for a database lock before it terminates the sessions that block it and tries again.
+pub const DATABASE_LOCK_ATTEMPT_MS: u64 = 250;
+/// How long a revocation retries disabling a login that is blocked by a lock.
+pub const DATABASE_DISABLE_LOGIN_MS_MAX: u64 = 2_000;
+/// How long a revocation waits for terminated sessions to exit.
+pub const DATABASE_SESSION_EXIT_MS_MAX: u64 = 3_000;
+/// How often a revocation checks whether terminated sessions have exited.
+pub const DATABASE_SESSION_EXIT_POLL_MS: u64 = 10;
+/// Largest file that `sslrootcert` can name.
+pub const DATABASE_CA_FILE_BYTES_MAX: u64 = 1 << 20;
 /// A credential isn't begun to be made later than this after its lease.
 pub const DATABASE_ISSUE_BEGIN_MS_MAX: u64 = 5_000;
 /// First wait after a database wasn't reached; it is doubled each time.

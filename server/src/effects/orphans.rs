@@ -134,6 +134,9 @@ impl Search {
                 for (name, lease) in marked {
                     if context.view.peek_revision::<Records>(&lease)?.is_none() {
                         lost.push(EndedUser {
+                            // Its role is unknown, so it shares an owner with no other user.
+                            source: name.clone(),
+                            is_retry: false,
                             name,
                             texts: Vec::new(),
                         });

@@ -1,8 +1,13 @@
 //! Users of a real PostgreSQL, on lease: none outlives its lease, and none appears after it, whatever breaks off.
 
+mod admin;
 mod broken_off;
+mod fixture;
+mod hosts;
 mod lives;
+mod ownership;
 mod restored;
+mod revocation;
 mod rotation;
 mod stubborn;
 

@@ -79,7 +79,7 @@ fn a_static_role_has_a_new_password_now_and_then() {
     run("database::rotation::a_static_role", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         database.sql(
-            "CREATE ROLE report LOGIN PASSWORD 'first';
+            "CREATE ROLE report LOGIN PASSWORD 'first'; GRANT report TO admin WITH ADMIN OPTION;
             CREATE TABLE rotations (password text, at timestamptz DEFAULT clock_timestamp());
             GRANT INSERT ON rotations TO admin",
         )?;

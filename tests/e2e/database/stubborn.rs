@@ -52,7 +52,11 @@ fn what_statements_say_leaves_no_user() {
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
             // Its own members can't be taken over before they leave it.
-            let member = format!("{CREATION}; GRANT admin TO \"{{{{name}}}}\"");
+            // From PostgreSQL 16 on, the admin is a member of the users it creates, so they cannot be its members.
+            let member = match database.needs_admin_option()? {
+                true => CREATION.to_owned(),
+                false => format!("{CREATION}; GRANT admin TO \"{{{{name}}}}\""),
+            };
             let member = json!({"creation_statements": member});
             role(&mut http, "member", member).await?;
             let answer = http.ask("GET", "db/creds/member", "").await?.must_be(200)?;

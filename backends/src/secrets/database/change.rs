@@ -8,7 +8,7 @@ use tenure_core::{
     types::{Secret, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 
-use super::username;
+use super::{statement_list, username};
 use crate::{
     follow_up::RotationOutcome,
     limits::{ROTATION_RETRY_MS_MAX, ROTATION_RETRY_MS_MIN},
@@ -154,10 +154,10 @@ pub(super) fn set_password(
     is_plain: bool,
 ) -> Result<Statements, Refusal> {
     username::check_name(name).map_err(|problem| Refusal::argument("username", problem))?;
-    let texts = match texts {
-        [] => vec![ROTATE.to_owned()],
-        texts => texts.to_vec(),
-    };
+    let mut texts = statement_list::decode(texts);
+    if texts.is_empty() {
+        texts.push(ROTATE.to_owned());
+    }
     Ok(Statements {
         texts,
         name: name.to_owned(),

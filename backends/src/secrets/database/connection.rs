@@ -1,5 +1,7 @@
 //! Connections to databases: where each is, as whom to log in there, and which roles may use it.
 
+use std::borrow::Cow;
+
 use serde_json::json;
 use tenure_core::{
     lease::credential::{self, connection_key},
@@ -11,6 +13,9 @@ use tenure_core::{
 
 use super::{
     change::{PasswordChange, pending},
+    settings::{self, Settings},
+    unsupported,
+    url::{names_user, place, shown},
     username,
 };
 use crate::{
@@ -34,9 +39,8 @@ const SCRAM: &str = "scram-sha-256";
 const PLUGIN: Field = Field::new(
     "plugin_name",
     FieldKind::Choice(&[POSTGRESQL]),
-    "The kind of database.",
-)
-.required();
+    "The kind of database. Required for a new connection.",
+);
 const URL: Field = Field::new(
     "connection_url",
     FieldKind::Text,
@@ -53,7 +57,7 @@ const SAME: Field = Field::new(
 const USERNAME: Field = Field::new(
     "username",
     FieldKind::Text,
-    "The name to log in with: of somebody who may make and drop users.",
+    "The admin user to log in as. While leases exist, a new admin must be able to revoke their users.",
 );
 const PASSWORD: Field =
     Field::new("password", FieldKind::Text, "The password to log in with.").secret();
@@ -100,6 +104,12 @@ const CERTIFICATE: Field = Field::new(
     "Certificate and key in PEM that are shown to the database.",
 )
 .secret();
+const PRIVATE_KEY: Field = Field::new(
+    "private_key",
+    FieldKind::Text,
+    "The key of tls_certificate in PEM, if that field holds only the certificate. Send both in the same request.",
+)
+.secret();
 const CONNECTIONS: Field = Field::new(
     "max_open_connections",
     FieldKind::Number,
@@ -120,7 +130,21 @@ pub(super) const FIELDS: &[Field] = &[
     AUTHENTICATION,
     AUTHORITIES,
     CERTIFICATE,
+    PRIVATE_KEY,
     CONNECTIONS,
+    settings::PLUGIN_VERSION,
+    settings::DISABLE_ROTATION,
+    settings::DISABLE_ESCAPING,
+    settings::MAX_IDLE,
+    settings::MAX_LIFETIME,
+    unsupported::ROOT_PERIOD,
+    unsupported::ROOT_SCHEDULE,
+    unsupported::ROOT_WINDOW,
+    unsupported::ROOT_POLICY,
+    unsupported::SKIP_IMPORTS,
+    unsupported::SELF_MANAGED_ROLES,
+    unsupported::AUTH_TYPE,
+    unsupported::SERVICE_ACCOUNT,
 ];
 
 /// A connection.
@@ -155,6 +179,9 @@ pub(super) struct Connection {
     /// Empty: the usual one.
     #[prost(string, tag = "14")]
     password_policy: String,
+    /// Empty before cluster version 2.
+    #[prost(btree_map = "string, string", tag = "15")]
+    settings: Settings,
 }
 
 impl Record for Connection {
@@ -251,6 +278,13 @@ impl Connection {
         self.username = text(&USERNAME, &self.username)?;
         self.authorities = text(&AUTHORITIES, &self.authorities)?;
         self.certificate = text(&CERTIFICATE, &self.certificate)?;
+        if let Some(key) = request.text(&PRIVATE_KEY)?.filter(|key| !key.is_empty()) {
+            if !request.is_given(&CERTIFICATE) || self.certificate.is_empty() {
+                let problem = "send it together with tls_certificate";
+                return Err(Refusal::argument(PRIVATE_KEY.name, problem));
+            }
+            self.certificate = format!("{}\n{key}", self.certificate);
+        }
         self.username_template = text(&TEMPLATE, &self.username_template)?;
         self.password_policy = text(&POLICY, &self.password_policy)?;
         if let Some(password) = request.text(&PASSWORD)? {
@@ -292,74 +326,6 @@ impl Connection {
     }
 }
 
-/// An address as it may be shown: without a password that stands in it.
-fn shown(url: &str) -> String {
-    const HIDDEN: &str = "***";
-    const PLACE: &str = "{{password}}";
-    let Some((scheme, rest)) = url.split_once("://") else {
-        // There may be spaces around =.
-        let text: String = url.split_whitespace().collect();
-        let text = text.replace(&format!("password={PLACE}"), "");
-        return match text.contains("password=") {
-            true => HIDDEN.to_owned(),
-            false => url.to_owned(),
-        };
-    };
-    // Any letter of a name may be written by its number.
-    let is_secret = |part: &str| {
-        let (name, value) = part.split_once('=').unwrap_or_default();
-        (name == "password" || name.contains('%')) && value != PLACE
-    };
-    let query = rest.split_once('?').map_or("", |(_, query)| query);
-    if query.split('&').any(is_secret) {
-        return HIDDEN.to_owned();
-    }
-    match rest.rsplit_once('@') {
-        Some((user, _)) if user.split_once(':').is_some_and(|(_, own)| own == PLACE) => {
-            url.to_owned()
-        }
-        Some((_, place)) => format!("{scheme}://{HIDDEN}@{place}"),
-        None => url.to_owned(),
-    }
-}
-
-/// Whether an address says as whom to log in, and not by places alone.
-fn names_user(url: &str) -> bool {
-    let places = ["{{username}}", "{{password}}"];
-    if places.iter().all(|place| url.contains(place)) {
-        return false;
-    }
-    let Some((_, rest)) = url.split_once("://") else {
-        // There may be spaces around =.
-        let text: String = url.split_whitespace().collect();
-        return ["user=", "password="]
-            .iter()
-            .any(|name| text.contains(name));
-    };
-    let query = rest.split_once('?').map_or("", |(_, query)| query);
-    let names = query.split('&').filter_map(|part| part.split_once('='));
-    // Any letter of a name may be written by its number.
-    let is_own = |name: &str| ["user", "password"].contains(&name) || name.contains('%');
-    rest.contains('@') || names.map(|(name, _)| name).any(is_own)
-}
-
-/// What of an address says where it leads: neither as whom, nor whether over TLS.
-fn place(url: &str) -> String {
-    const ELSE: [&str; 3] = ["user=", "password=", "sslmode="];
-    let is_place = |part: &&str| !ELSE.iter().any(|name| part.starts_with(name));
-    let Some((_, rest)) = url.split_once("://") else {
-        return url
-            .split_whitespace()
-            .filter(is_place)
-            .collect::<Vec<_>>()
-            .join(" ");
-    };
-    let rest = rest.split_once('@').map_or(rest, |(_, rest)| rest);
-    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let query = query.split('&').filter(is_place).collect::<Vec<_>>();
-    [path, &query.join("&")].join("?")
-}
-
 pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
     Ok(scope.get::<Connection>(scope.segment("name"))?.is_some())
 }
@@ -375,7 +341,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         true => PLAIN,
         false => SCRAM,
     };
-    let shown = json!({
+    let mut shown = json!({
         PLUGIN.name: POSTGRESQL,
         ALLOWED_ROLES.name: connection.allowed_roles,
         "root_credentials_rotate_statements": connection.rotation_statements,
@@ -389,13 +355,20 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
             CONNECTIONS.name: connection.connections_max,
         },
     });
+    settings::show(&connection.settings, &mut shown);
     Ok(Reply::json(shown.to_string()))
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = request.segment("name");
-    let mut connection = request.get::<Connection>(name)?.unwrap_or_default();
-    let (old, user) = (place(&connection.url), connection.username.clone());
+    unsupported::reject(request, FIELDS)?;
+    let found = request.get::<Connection>(name)?;
+    if found.is_none() && request.text(&PLUGIN)?.is_none() {
+        return Err(Refusal::argument(PLUGIN.name, "this field is required"));
+    }
+    let mut connection = found.unwrap_or_default();
+    let old_url = connection.url.clone();
+    let (old, user) = (place(&old_url), connection.username.clone());
     connection.change(request)?;
     let change = connection.password_change.take();
     let is_other =
@@ -434,17 +407,49 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
             return Err(Refusal::argument(URL.name, message));
         }
     }
+    let mut warnings = settings::update(&mut connection.settings, request)?;
+    // The URL can name a user of its own.
+    let may_change_admin = user != connection.username || old_url != connection.url;
+    if may_change_admin && credential::is_needed(request.context.view, request.mount.id, name)? {
+        warnings.extend(check_admin(
+            request,
+            connection.server(request, name),
+            is_verified,
+        )?);
+    }
     request.put(name, &connection)?;
     let policy = connection.password_policy.as_str();
-    let is_missing =
-        !policy.is_empty() && password_policy::find(request.context, policy)?.is_none();
+    if !policy.is_empty() && password_policy::find(request.context, policy)?.is_none() {
+        warnings.push(format!("{}: {NO_POLICY} yet", POLICY.name));
+    }
     Ok(Reply {
-        warnings: is_missing
-            .then(|| format!("{}: {NO_POLICY} yet", POLICY.name))
-            .into_iter()
-            .collect(),
+        warnings,
         ..Reply::default()
     })
+}
+
+/// Rejects an admin that could not revoke the connection's existing users. `verify_connection=false` does not skip
+/// the check, but turns an unreachable database into a warning.
+fn check_admin(
+    request: &Request<'_>,
+    server: PostgresServer,
+    is_verified: bool,
+) -> Result<Option<String>, Refusal> {
+    let work = PostgresWork::CheckAdmin;
+    match request.ask_postgres(PostgresCall { server, work })? {
+        PostgresAnswer::Done => Ok(None),
+        PostgresAnswer::Refused(problem) => Err(in_use(format!(
+            "{problem}; grant these privileges, or revoke the leases first"
+        ))),
+        PostgresAnswer::Unreachable(problem) => {
+            let problem =
+                format!("failed to check that the admin can revoke the existing users: {problem}");
+            match is_verified {
+                true => Err(Refusal::argument(URL.name, problem)),
+                false => Ok(Some(problem)),
+            }
+        }
+    }
 }
 
 /// It is needed as long as users are there that it has made.
@@ -465,8 +470,8 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-fn in_use(message: &'static str) -> Refusal {
-    Refusal::new(ErrorKind::FailedPrecondition, "CONNECTION_IN_USE", message)
+fn in_use(message: impl Into<Cow<'static, str>>) -> Refusal {
+    Refusal::new(ErrorKind::FailedPrecondition, "CONNECTION_IN_USE", "").saying(message)
 }
 
 #[cfg(test)]
@@ -487,68 +492,5 @@ mod tests {
         ] {
             assert_eq!(fits(pattern, role), wanted, "{pattern} {role}");
         }
-    }
-
-    #[test]
-    fn no_password_is_shown() {
-        for (url, wanted) in [
-            (
-                "postgresql://{{username}}:{{password}}@h/d",
-                "postgresql://{{username}}:{{password}}@h/d",
-            ),
-            ("postgresql://u:p@ss@h/d", "postgresql://***@h/d"),
-            ("postgresql://h/d?password=p", "***"),
-            ("postgresql://h/d?pass%77ord=p", "***"),
-            (
-                "postgresql://{{username}}:p@h/d?x={{password}}",
-                "postgresql://***@h/d?x={{password}}",
-            ),
-            ("host=h password=p", "***"),
-            ("host=h user=u password = p", "***"),
-            (
-                "host=h password={{password}}",
-                "host=h password={{password}}",
-            ),
-            ("postgresql://h/d", "postgresql://h/d"),
-        ] {
-            assert_eq!(shown(url), wanted);
-        }
-    }
-
-    #[test]
-    fn an_address_may_have_a_user_of_its_own() {
-        for (url, wanted) in [
-            ("postgresql://{{username}}:{{password}}@h/d", false),
-            ("postgresql://h/d?sslmode=disable", false),
-            ("host=h user={{username}} password={{password}}", false),
-            ("host=h dbname=d", false),
-            ("postgresql://{{username}}:p@h/d", true),
-            ("postgresql://h/d?user=u", true),
-            ("postgresql://h/d?pass%77ord=p", true),
-            ("host=h user=u", true),
-            ("host=h password = p", true),
-        ] {
-            assert_eq!(names_user(url), wanted, "{url}");
-        }
-    }
-
-    #[test]
-    fn an_address_leads_elsewhere_with_its_host_port_or_name() {
-        let url = "postgresql://{{username}}:{{password}}@h:5432/d?sslmode=disable";
-        for (other, is_same) in [
-            ("postgres://u:p@h:5432/d", true),
-            ("postgresql://{{username}}:{{password}}@h:5433/d", false),
-            ("postgresql://{{username}}:{{password}}@i:5432/d", false),
-            ("postgresql://{{username}}:{{password}}@h:5432/e", false),
-            (
-                "postgresql://{{username}}:{{password}}@h:5432/d?host=i",
-                false,
-            ),
-        ] {
-            assert_eq!(place(url) == place(other), is_same, "{other}");
-        }
-        let text = "host=h user=u password=p dbname=d";
-        assert_eq!(place(text), place("host=h dbname=d sslmode=disable"));
-        assert_ne!(place(text), place("host=h user=u password=p dbname=e"));
     }
 }

@@ -4,9 +4,15 @@ mod change;
 mod connection;
 mod role;
 mod rotation;
+mod settings;
+mod statement_list;
 mod static_role;
+mod unsupported;
+mod url;
 mod username;
 
+#[cfg(test)]
+mod field_tests;
 #[cfg(test)]
 mod tests;
 
@@ -111,18 +117,24 @@ pub static BACKEND: Backend = Backend {
             rotation::reset,
             "Ends the sessions of a connection; whoever needs one opens it anew.",
         ),
-        Endpoint::new(
-            Verb::List,
-            "static-roles",
-            static_role::list,
-            "Lists the names of all static roles.",
-        ),
-        Endpoint::new(
-            Verb::Read,
-            "static-roles/{name}",
-            static_role::read,
-            "Reads a static role, without its password.",
-        ),
+        Endpoint {
+            fields: static_role::READ_FIELDS,
+            ..Endpoint::new(
+                Verb::List,
+                "static-roles",
+                static_role::list,
+                "Lists the names of all static roles.",
+            )
+        },
+        Endpoint {
+            fields: static_role::READ_FIELDS,
+            ..Endpoint::new(
+                Verb::Read,
+                "static-roles/{name}",
+                static_role::read,
+                "Reads a static role, without its password.",
+            )
+        },
         Endpoint {
             fields: static_role::FIELDS,
             exists: Some(static_role::exists),
@@ -139,12 +151,15 @@ pub static BACKEND: Backend = Backend {
             static_role::delete,
             "Deletes a static role. Its user keeps the password that it has.",
         ),
-        Endpoint::new(
-            Verb::Read,
-            "static-creds/{name}",
-            static_role::credentials,
-            "Reads the password of a static role.",
-        ),
+        Endpoint {
+            fields: static_role::READ_FIELDS,
+            ..Endpoint::new(
+                Verb::Read,
+                "static-creds/{name}",
+                static_role::credentials,
+                "Reads the password of a static role.",
+            )
+        },
         Endpoint::new(
             Verb::Write,
             "rotate-role/{name}",
@@ -216,7 +231,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         renewable: true,
     };
     let statements = Statements {
-        texts: role.creation.clone(),
+        texts: statement_list::decode(&role.creation),
         name: username.clone(),
         password: Some(password.clone()),
         is_plain: connection.is_plain,
@@ -260,10 +275,10 @@ pub(crate) fn renew(
 ) -> Result<PostgresCall, Refusal> {
     let user = User::of(record)?;
     let connection = Connection::of(scope, &record.connection)?;
-    let texts = match user.renewal.is_empty() {
-        true => vec![RENEW.to_owned()],
-        false => user.renewal,
-    };
+    let mut texts = statement_list::decode(&user.renewal);
+    if texts.is_empty() {
+        texts.push(RENEW.to_owned());
+    }
     Ok(PostgresCall {
         server: connection.server(scope, &record.connection),
         work: PostgresWork::Run(Statements {
@@ -283,9 +298,15 @@ pub(crate) fn end(
 ) -> Result<(PostgresServer, EndedUser), Refusal> {
     let user = User::of(record)?;
     let connection = Connection::of(scope, &record.connection)?;
+    let lease = record.lease.text();
+    let source = lease
+        .rsplit_once('/')
+        .map_or(lease.as_str(), |(path, _)| path);
     let ended = EndedUser {
+        source: source.to_owned(),
+        is_retry: record.refusals > 0,
         name: user.name,
-        texts: user.revocation,
+        texts: statement_list::decode(&user.revocation),
     };
     Ok((connection.server(scope, &record.connection), ended))
 }

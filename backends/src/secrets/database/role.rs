@@ -22,7 +22,7 @@ const CREATION: Field = Field::new(
 const REVOCATION: Field = Field::new(
     "revocation_statements",
     FieldKind::Statements,
-    "Statements that end a user; none: what it owns goes to the user of the connection, and it is dropped.",
+    "Statements that revoke a user. By default, its objects go to a role without privileges and it is dropped.",
 );
 const RENEWAL: Field = Field::new(
     "renew_statements",
@@ -80,6 +80,16 @@ impl OwnPolicy {
         let config = request.map(&CONFIG)?;
         let name = config.map(|mut config| config.remove(Self::NAME).flatten());
         Ok(name.map(Option::unwrap_or_default))
+    }
+
+    /// Returns a warning that names the keys which do not apply to passwords.
+    pub fn warning(request: &Request<'_>) -> Result<Option<String>, Refusal> {
+        let config = request.map(&CONFIG)?.unwrap_or_default();
+        let ignored = config.keys().filter(|key| *key != Self::NAME);
+        // The client chooses the names, so their number and length are bounded here.
+        let names: Vec<_> = ignored.take(8).map(|key| format!("{key:.64}")).collect();
+        let warning = format!("{}: ignored keys {names:?}", CONFIG.name);
+        Ok((!names.is_empty()).then_some(warning))
     }
 
     /// Shows it, if there is one.
@@ -202,7 +212,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         return Err(Refusal::argument(DEFAULT_TTL.name, "longer than max_ttl"));
     }
     request.put(name, &role)?;
-    Ok(Reply::default())
+    Ok(Reply {
+        warnings: OwnPolicy::warning(request)?.into_iter().collect(),
+        ..Reply::default()
+    })
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {

@@ -8,6 +8,7 @@ use super::{
     connection::Connection,
     role::{CONNECTION, KIND, OwnPolicy, Role},
     rotation::check_server,
+    unsupported,
 };
 use crate::{
     backend::Reply,
@@ -31,11 +32,6 @@ const PERIOD: Field = Field::new(
     FieldKind::Duration,
     "After so long the password is changed; 5 seconds at least.",
 );
-const SCHEDULE: Field = Field::new(
-    "rotation_schedule",
-    FieldKind::Text,
-    "It is refused: passwords are changed by rotation_period.",
-);
 const STATEMENTS: Field = Field::new(
     "rotation_statements",
     FieldKind::Statements,
@@ -46,11 +42,16 @@ pub(super) const FIELDS: &[Field] = &[
     CONNECTION,
     USERNAME,
     PERIOD,
-    SCHEDULE,
     STATEMENTS,
     KIND,
     OwnPolicy::FIELD,
+    unsupported::STATIC_SCHEDULE,
+    unsupported::STATIC_WINDOW,
+    unsupported::SKIP_IMPORT,
+    unsupported::STATIC_PASSWORD,
+    unsupported::SELF_MANAGED_PASSWORD,
 ];
+pub(super) const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
 /// Whatever an address says as whom to log in: nobody takes over the user of the connection.
 const NOT_OWN: &str = "DO $tenure$ BEGIN IF session_user = '{{name}}' THEN
@@ -162,10 +163,12 @@ pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
 }
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+    unsupported::reject(request, READ_FIELDS)?;
     request.list::<StaticRole>()
 }
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+    unsupported::reject(request, READ_FIELDS)?;
     let role = request.get::<StaticRole>(request.segment("name"))?;
     let role = role.ok_or(NOT_FOUND)?;
     let mut shown = json!({
@@ -183,6 +186,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 }
 
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+    unsupported::reject(request, FIELDS)?;
     let name = request.segment("name");
     if request.get::<Role>(name)?.is_some() {
         return Err(Refusal::invalid("there is a role of this name already"));
@@ -205,13 +209,6 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
             return Err(Refusal::argument(field.name, "it is needed"));
         }
     }
-    if request
-        .text(&SCHEDULE)?
-        .is_some_and(|text| !text.is_empty())
-    {
-        let problem = "schedules aren't known here: give a rotation_period";
-        return Err(Refusal::argument(SCHEDULE.name, problem));
-    }
     if let Some(statements) = request.statements(&STATEMENTS)? {
         role.statements = statements;
     }
@@ -225,13 +222,13 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         let problem = format!("{STATIC_ROLE_PERIOD_SECONDS_MIN} seconds at least");
         return Err(Refusal::argument(PERIOD.name, problem));
     }
+    let mut reply = Reply::default();
     match is_new {
-        true => change_password(request, name, role),
-        false => {
-            request.put(name, &role)?;
-            Ok(Reply::default())
-        }
+        true => reply = change_password(request, name, role)?,
+        false => request.put(name, &role)?,
     }
+    reply.warnings.extend(OwnPolicy::warning(request)?);
+    Ok(reply)
 }
 
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
@@ -248,6 +245,7 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 
 /// Shows the password of a static role, and for how long it is good.
 pub(super) fn credentials(request: &mut Request<'_>) -> Result<Reply, Refusal> {
+    unsupported::reject(request, READ_FIELDS)?;
     let name = request.segment("name");
     let role = request.get::<StaticRole>(name)?.ok_or_else(unknown)?;
     Connection::of(request, &role.connection)?.check_role(name)?;

@@ -20,7 +20,7 @@ use crate::{
 
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
 
-fn world() -> TestCluster {
+pub(super) fn world() -> TestCluster {
     let mut world = TestCluster::new(1);
     world.mount("db", &BACKEND);
     let connection = json!({

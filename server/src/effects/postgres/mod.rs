@@ -2,8 +2,13 @@
 //! while its server is away, one caller at a time finds out whether it is back, and the others are told at once.
 
 mod address;
+mod connect;
+mod connection_string;
+mod revocation;
+mod script;
 mod session;
 mod statements;
+mod tls;
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +25,11 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use self::session::{Failed, LoginError, Session};
+use self::{
+    connect::{HostCursor, LoginError},
+    revocation::Incomplete,
+    session::{Failed, Session},
+};
 use super::orphans::Marked;
 use crate::limits::{
     DATABASE_CONNECT_MS_MAX, DATABASE_RETRY_MS_MAX, DATABASE_RETRY_MS_MIN,
@@ -41,6 +50,7 @@ pub struct Databases {
 /// The sessions of one connection.
 struct Pool {
     server: PostgresServer,
+    cursor: HostCursor,
     places: Semaphore,
     idle: Mutex<Vec<Session>>,
     away: Mutex<Option<Away>>,
@@ -67,8 +77,8 @@ fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Databases {
     /// Makes a call.
     pub async fn call(&self, call: &PostgresCall, deadline: Instant) -> PostgresAnswer {
-        if call.work == PostgresWork::Try {
-            return self.log_in_once(&call.server, deadline).await;
+        if matches!(call.work, PostgresWork::Try | PostgresWork::CheckAdmin) {
+            return self.verify(call, deadline).await;
         }
         let pool = self.pool(&call.server);
         let mut used = match pool.session(deadline).await {
@@ -77,7 +87,7 @@ impl Databases {
         };
         let done = match &call.work {
             // The session has just answered.
-            PostgresWork::LogIn | PostgresWork::Try => Ok(()),
+            PostgresWork::LogIn | PostgresWork::Try | PostgresWork::CheckAdmin => Ok(()),
             PostgresWork::Run(changed) => {
                 let text = statements::change(changed);
                 used.session.run(&text, deadline).await
@@ -93,21 +103,34 @@ impl Databases {
         }
     }
 
-    /// Logs in, and keeps nothing: perhaps nobody will ever use this server.
-    async fn log_in_once(&self, server: &PostgresServer, deadline: Instant) -> PostgresAnswer {
-        let opened = timeout_at(deadline, Session::open(server)).await;
-        match opened.unwrap_or_else(|_| Err(NO_ANSWER.to_owned().into())) {
-            Ok(_) => {
-                self.try_again(&server.connection);
-                PostgresAnswer::Done
-            }
-            Err(error) => PostgresAnswer::Unreachable(error.problem),
+    /// Verifies a configuration that is not stored yet, on a session outside the pool.
+    async fn verify(&self, call: &PostgresCall, deadline: Instant) -> PostgresAnswer {
+        let server = &call.server;
+        let opened = timeout_at(deadline, connect::verify(server)).await;
+        let session = match opened.unwrap_or_else(|_| Err(NO_ANSWER.to_owned().into())) {
+            Ok(session) => session,
+            Err(error) => return PostgresAnswer::Unreachable(error.problem),
+        };
+        self.try_again(&server.connection);
+        if call.work != PostgresWork::CheckAdmin {
+            return PostgresAnswer::Done;
+        }
+        let Some(mut session) = session else {
+            return PostgresAnswer::Unreachable("the server is read-only".to_owned());
+        };
+        let check = statements::check_admin(&server.connection);
+        match session.run(&check, deadline).await {
+            Ok(()) => PostgresAnswer::Done,
+            Err(Failed::Refused(problem)) => PostgresAnswer::Refused(problem),
+            Err(failed) => PostgresAnswer::Unreachable(failed.into_problem()),
         }
     }
 
     /// Whether the server takes this password; `None`: it can't be asked.
     pub async fn admits(&self, server: &PostgresServer, deadline: Instant) -> Option<bool> {
-        match timeout_at(deadline, Session::open(server)).await {
+        let pool = lock(&self.pools).get(&server.connection).cloned();
+        let cursor = pool.map(|pool| pool.cursor.clone()).unwrap_or_default();
+        match timeout_at(deadline, connect::open(server, &cursor)).await {
             Ok(Ok(_)) => Some(true),
             Ok(Err(error)) if error.is_password => Some(false),
             _ => None,
@@ -177,7 +200,7 @@ impl Databases {
     ) -> (PostgresAnswer, Made) {
         let user = match &call.work {
             PostgresWork::Run(user) => Some(user),
-            PostgresWork::LogIn | PostgresWork::Try => None,
+            PostgresWork::LogIn | PostgresWork::Try | PostgresWork::CheckAdmin => None,
         };
         let pool = self.pool(&call.server);
         let mut used = match pool.session(deadline).await {
@@ -213,14 +236,22 @@ impl Databases {
     ) -> Result<Vec<Option<String>>, String> {
         let pool = self.pool(server);
         let enough = Instant::now() + Duration::from_millis(2 * DATABASE_STATEMENT_MS_MAX);
-        // One that is refused undoes the others.
-        if users.len() > 1 && pool.end(users).await?.is_none() {
-            return Ok(vec![None; users.len()]);
+        // One failure rolls back the whole batch, so the users are then revoked one by one.
+        let mut is_retry = false;
+        if users.len() > 1 {
+            match pool.end(users).await? {
+                None => return Ok(vec![None; users.len()]),
+                Some(incomplete) => is_retry = incomplete.is_committed,
+            }
         }
         let mut results = Vec::with_capacity(users.len());
         for user in users {
-            match pool.end(std::slice::from_ref(user)).await {
-                Ok(result) => results.push(result),
+            let user = EndedUser {
+                is_retry: is_retry || user.is_retry,
+                ..user.clone()
+            };
+            match pool.end(&[user]).await {
+                Ok(result) => results.push(result.map(|incomplete| incomplete.problem)),
                 Err(problem) if results.is_empty() => return Err(problem),
                 Err(_) => break,
             }
@@ -269,6 +300,7 @@ impl Databases {
         let pool = Arc::new(Pool {
             places: Semaphore::new(usize::try_from(server.connections_max).unwrap_or(1).max(1)),
             server: server.clone(),
+            cursor: HostCursor::default(),
             idle: Mutex::default(),
             away: Mutex::default(),
         });
@@ -280,12 +312,12 @@ impl Databases {
 impl Pool {
     /// Ends users in one transaction, and says why they aren't gone, if they aren't. A session that has just answered and
     /// breaks over them counts as a refusal, too.
-    async fn end(&self, users: &[EndedUser]) -> Result<Option<String>, String> {
+    async fn end(&self, users: &[EndedUser]) -> Result<Option<Incomplete>, String> {
         // For their turn, and twice for what is done then.
         let most = Duration::from_millis(3 * DATABASE_STATEMENT_MS_MAX);
         let deadline = Instant::now() + most;
         let mut used = self.session(deadline).await?;
-        let ended = used.session.end(users, deadline).await;
+        let ended = revocation::revoke(&mut used.session, users, deadline).await;
         self.give_back(used.session);
         ended
     }
@@ -299,14 +331,21 @@ impl Pool {
             _place: place,
         };
         while let Some(mut session) = self.take() {
-            // The server may have gone away since, without a word.
+            // The server may have disappeared or become read-only since the session was last used.
             let soon = Instant::now() + Duration::from_millis(DATABASE_CONNECT_MS_MAX);
-            if session.run("", deadline.min(soon)).await.is_ok() {
+            if session.is_writable(deadline.min(soon)).await == Ok(true) {
                 return Ok(in_use(session));
+            }
+            // Each of the other sessions would take as long to time out.
+            if Instant::now() >= soon {
+                lock(&self.idle).clear();
             }
         }
         let wait = self.may_try()?;
-        let opened = timeout_at(deadline, Session::open(&self.server)).await;
+        let opened = timeout_at(deadline, connect::open(&self.server, &self.cursor)).await;
+        if opened.is_err() {
+            self.cursor.advance();
+        }
         match opened.unwrap_or_else(|_| Err(NO_ANSWER.to_owned().into())) {
             Ok(session) => {
                 *lock(&self.away) = None;
@@ -346,7 +385,7 @@ impl Pool {
     }
 
     fn give_back(&self, mut session: Session) {
-        if session.is_open() {
+        if session.is_reusable() {
             session.since = Instant::now();
             lock(&self.idle).push(session);
         }

@@ -1,75 +1,47 @@
-//! A session with a PostgreSQL server. One that is left in the middle of something is cut: the server undoes what it
-//! didn't finish.
+//! A session with a PostgreSQL server. A session that is abandoned during a statement is closed, so that the server
+//! rolls back the unfinished transaction.
 
 use std::{error::Error as _, time::Duration};
 
-use rustls::{
-    ClientConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-};
-use tenure_backends::postgres::{EndedUser, PostgresServer, Statements};
-use tenure_core::{barrier::NameChain, types::Secret};
+use tenure_backends::postgres::Statements;
+use tenure_core::barrier::NameChain;
 use tokio::{
     task::JoinHandle,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, timeout_at},
 };
 use tokio_postgres::{
-    Client, NoTls, SimpleQueryMessage,
+    Client, SimpleQueryMessage,
     error::{Severity, SqlState},
-    tls::MakeTlsConnect,
 };
-use tokio_postgres_rustls::MakeRustlsConnect;
+use zeroize::Zeroizing;
 
-use super::{
-    address::{Address, Stream},
-    statements,
-};
+use super::{NO_ANSWER, script, statements};
 use crate::{
-    effects::{http_client::trusting, https::authorities, orphans::Marked},
-    limits::{DATABASE_CONNECT_MS_MAX, DATABASE_IDLE_MS_MAX, DATABASE_SESSION_ENDED_USERS_MAX},
+    effects::orphans::Marked,
+    limits::{DATABASE_IDLE_MS_MAX, DATABASE_SESSION_ENDED_USERS_MAX, DATABASE_STATEMENT_MS_MAX},
 };
 
-/// Why something wasn't done.
+/// Why a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failed {
-    /// The server refuses, and has undone what it had begun.
+    /// The server rejected it and rolled it back.
     Refused(String),
-    /// The same, because there is a user of this name already.
+    /// It was rolled back because a user of this name already exists.
     Exists(String),
-    /// The same, because something isn't there.
-    Missing(String),
-    /// The same, because it took too long.
+    /// It was rolled back because it timed out.
     Late(String),
-    /// The connection broke, or there was no answer in time: it may have been done, or still be.
+    /// The connection broke or the server did not respond in time. The transaction may have committed, or still may.
     Broken(String),
 }
 
 impl Failed {
-    /// The reason, for people.
+    /// Returns the error message.
     pub fn into_problem(self) -> String {
         match self {
             Self::Refused(problem)
             | Self::Exists(problem)
-            | Self::Missing(problem)
             | Self::Late(problem)
             | Self::Broken(problem) => problem,
-        }
-    }
-}
-
-/// Why nobody is logged in.
-pub(super) struct LoginError {
-    /// The reason, for people.
-    pub problem: String,
-    /// Whether it is the password.
-    pub is_password: bool,
-}
-
-impl From<String> for LoginError {
-    fn from(problem: String) -> Self {
-        Self {
-            problem,
-            is_password: false,
         }
     }
 }
@@ -79,14 +51,15 @@ pub(super) struct Session {
     client: Client,
     task: JoinHandle<()>,
     is_busy: bool,
-    /// How many users it was to end.
-    ended: usize,
+    /// How many users it has tried to revoke.
+    pub revoked: usize,
+    /// When it was last used.
     pub since: Instant,
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // The library would wait for the answer.
+        // The library would wait for the response.
         if self.is_busy {
             self.task.abort();
         }
@@ -94,224 +67,182 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// Logs in, with the next password where the one that is known is refused.
-    pub async fn open(server: &PostgresServer) -> Result<Self, LoginError> {
-        let opened = Self::open_with(server, &server.password).await;
-        match (&server.next_password, opened) {
-            (Some(next), Err(error)) if error.is_password => Self::open_with(server, next).await,
-            (_, opened) => opened,
+    /// Wraps a client and the task that drives its connection.
+    pub fn new(client: Client, task: JoinHandle<()>) -> Self {
+        Self {
+            client,
+            task,
+            is_busy: false,
+            revoked: 0,
+            since: Instant::now(),
         }
     }
 
-    async fn open_with(
-        server: &PostgresServer,
-        password: &Secret<String>,
-    ) -> Result<Self, LoginError> {
-        let address = Address::of(server)?;
-        let wait = Duration::from_millis(DATABASE_CONNECT_MS_MAX);
-        let logged_in = timeout(wait, log_in(&address, server, password)).await;
-        let mut session = logged_in.map_err(|_| "no answer in time".to_owned())??;
-        let begin = statements::session();
-        let begun = session.run(&begin, Instant::now() + wait).await;
-        begun.map_err(Failed::into_problem)?;
-        Ok(session)
-    }
-
-    /// Whether it can still be used.
+    /// Returns whether the session can run another statement.
     pub fn is_open(&self) -> bool {
-        !self.is_busy && !self.client.is_closed() && self.ended < DATABASE_SESSION_ENDED_USERS_MAX
+        !self.is_busy && !self.client.is_closed()
     }
 
-    /// Whether it may be used again: it is open, and somebody used it not long ago.
+    /// Returns whether the session may return to the pool.
+    pub fn is_reusable(&self) -> bool {
+        self.is_open() && self.revoked < DATABASE_SESSION_ENDED_USERS_MAX
+    }
+
+    /// Returns whether the session may stay in the pool.
     pub fn is_fresh(&self) -> bool {
         let most = Duration::from_millis(DATABASE_IDLE_MS_MAX);
-        self.is_open() && self.since.elapsed() < most
+        self.is_reusable() && self.since.elapsed() < most
     }
 
-    /// Runs statements as one transaction.
+    /// Runs statements as one transaction. No transaction depends on the session state of an earlier one, so a
+    /// pooler may run each on a different connection.
     pub async fn run(&mut self, text: &str, deadline: Instant) -> Result<(), Failed> {
+        let timeout =
+            format!("BEGIN; SET LOCAL statement_timeout = {DATABASE_STATEMENT_MS_MAX};\n");
+        let text = Zeroizing::new([&timeout, text, "\n;COMMIT"].concat());
         self.is_busy = true;
-        let done = timeout_at(deadline, self.client.batch_execute(text)).await;
-        self.finish(done)
+        let done = timeout_at(deadline, self.client.batch_execute(&text)).await;
+        let done = self.finish(done);
+        if done.is_err() && self.is_open() {
+            self.is_busy = true;
+            let rolled_back = timeout_at(deadline, self.client.batch_execute("ROLLBACK")).await;
+            self.is_busy = !matches!(rolled_back, Ok(Ok(())));
+        }
+        done
     }
 
-    /// Makes a user with a mark, unless it is too late by the time that the server knows its deadline.
+    /// Runs a query on the system catalogs and returns its rows. NULL becomes an empty string.
+    pub async fn query(
+        &mut self,
+        query: &str,
+        deadline: Instant,
+    ) -> Result<Vec<Vec<String>>, Failed> {
+        let query = format!("SET LOCAL search_path = pg_catalog, pg_temp; {query}");
+        self.is_busy = true;
+        let done = timeout_at(deadline, self.client.simple_query(&query)).await;
+        let rows = self.finish(done)?.into_iter().filter_map(|message| {
+            let SimpleQueryMessage::Row(row) = message else {
+                return None;
+            };
+            let value = |index| row.try_get(index).ok().flatten().unwrap_or_default();
+            Some(
+                (0..row.len())
+                    .map(|index| value(index).to_owned())
+                    .collect(),
+            )
+        });
+        Ok(rows.collect())
+    }
+
+    /// Returns the only value of a query's result.
+    async fn value(&mut self, query: &str, deadline: Instant) -> Result<String, Failed> {
+        let rows = self.query(query, deadline).await?;
+        let value = rows.into_iter().flatten().next();
+        value.ok_or_else(|| Failed::Refused("the server returned no row".to_owned()))
+    }
+
+    /// Returns whether the server accepts writes. A standby does not, nor does a primary that is being demoted.
+    pub async fn is_writable(&mut self, deadline: Instant) -> Result<bool, Failed> {
+        let read_only = self.value("SHOW transaction_read_only", deadline).await?;
+        Ok(read_only == "off")
+    }
+
+    /// Returns the time, by the server's clock, after which the next transaction must not commit. Fails if the
+    /// caller's own time has run out when the server has fixed that time.
+    async fn commit_deadline(
+        &mut self,
+        is_in_time: &(dyn Fn() -> bool + Sync),
+        deadline: Instant,
+    ) -> Result<String, Failed> {
+        let time = self.value(&statements::deadline(), deadline).await?;
+        match is_in_time() {
+            true => Ok(time),
+            false => Err(Failed::Refused("it took too long".to_owned())),
+        }
+    }
+
+    /// Creates a user and marks it, unless it is too late.
     pub async fn create(
         &mut self,
         (user, mark): (&Statements, &str),
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
     ) -> Result<(), Failed> {
-        self.run(&statements::deadline(), deadline).await?;
-        if !is_in_time() {
-            return Err(Failed::Refused("it took too long".to_owned()));
-        }
-        self.run(&statements::create(user, mark), deadline).await
+        let commit_by = self.commit_deadline(is_in_time, deadline).await?;
+        self.run(&statements::create(user, mark, &commit_by), deadline)
+            .await
     }
 
-    /// Waits for whoever changes a user now, and then sets a password, if there is one to set, unless it is too late by
-    /// the time that the server knows its deadline.
+    /// Waits for any change of users in progress. Then sets a password, if one is given and it is not too late.
     pub async fn rotate(
         &mut self,
         user: Option<&Statements>,
         is_in_time: &(dyn Fn() -> bool + Sync),
         deadline: Instant,
     ) -> Result<(), Failed> {
-        let turn = self.run(statements::wait(), deadline).await;
-        // Whoever is at it may be an attempt before this one.
-        turn.map_err(|failed| Failed::Broken(failed.into_problem()))?;
+        let waited = self.run(&script::lock(), deadline).await;
+        // The holder of the lock may be an earlier attempt, whose outcome is unknown.
+        waited.map_err(|failed| Failed::Broken(failed.into_problem()))?;
         let Some(user) = user else {
             return Ok(());
         };
-        self.run(&statements::deadline(), deadline).await?;
-        if !is_in_time() {
-            return Err(Failed::Refused("it took too long".to_owned()));
-        }
-        self.run(&statements::set_password(user), deadline).await
+        let commit_by = self.commit_deadline(is_in_time, deadline).await?;
+        self.run(&statements::set_password(user, &commit_by), deadline)
+            .await
     }
 
-    /// Ends users in one transaction, and says why they aren't gone, if they aren't.
-    ///
-    /// # Errors
-    /// It isn't their turn in time, for which they can do nothing.
-    pub async fn end(
-        &mut self,
-        users: &[EndedUser],
-        deadline: Instant,
-    ) -> Result<Option<String>, String> {
-        let turn = self.run(statements::wait(), deadline).await;
-        turn.map_err(Failed::into_problem)?;
-        self.ended += users.len();
-        let Err(failed) = self.lock_out_and_end(users, deadline).await else {
-            return Ok(None);
-        };
-        // Who had the lock found no such user; or it is something else that is missing.
-        if let (Failed::Missing(_), [user]) = (&failed, users)
-            && self.exists(&user.name, deadline).await == Ok(false)
-        {
-            return Ok(None);
-        }
-        Ok(Some(failed.into_problem()))
-    }
-
-    async fn lock_out_and_end(
-        &mut self,
-        users: &[EndedUser],
-        deadline: Instant,
-    ) -> Result<(), Failed> {
-        // A commit of its own: who logs in after it can't, and who did before is found.
-        self.run(&statements::lock_out(users), deadline).await?;
-        self.run(&statements::take_over(users), deadline).await?;
-        self.run(&statements::end(users), deadline).await
-    }
-
-    /// A page of the users whose mark begins so, each with the key of its lease.
+    /// Returns a page of the users whose mark starts with `mark`, each with the key of its lease.
     pub async fn marked(
         &mut self,
         mark: &str,
         after: &str,
         deadline: Instant,
     ) -> Result<Vec<Marked>, Failed> {
-        self.is_busy = true;
-        let asked = statements::marked(mark, after);
-        let found = timeout_at(deadline, self.client.simple_query(&asked)).await;
-        let mut marked = Vec::new();
-        let found = found.map(|found| {
-            found.map(|messages| {
-                marked.extend(messages.into_iter().filter_map(|message| {
-                    let SimpleQueryMessage::Row(row) = message else {
-                        return None;
-                    };
-                    let lease = hex::decode(row.get(1)?).ok()?;
-                    Some((row.get(0)?.to_owned(), NameChain::from_slice(&lease)?))
-                }));
-            })
+        let rows = self
+            .query(&statements::marked(mark, after), deadline)
+            .await?;
+        let marked = rows.into_iter().filter_map(|row| {
+            let [name, lease] = <[String; 2]>::try_from(row).ok()?;
+            Some((name, NameChain::from_slice(&hex::decode(lease).ok()?)?))
         });
-        self.finish(found).map(|()| marked)
+        Ok(marked.collect())
     }
 
-    async fn exists(&mut self, name: &str, deadline: Instant) -> Result<bool, Failed> {
-        self.is_busy = true;
-        let asked = statements::exists(name);
-        let found = timeout_at(deadline, self.client.query(asked.as_str(), &[])).await;
-        let mut is_there = false;
-        let found = found.map(|found| found.map(|rows| is_there = !rows.is_empty()));
-        self.finish(found).map(|()| is_there)
-    }
-
-    fn finish(
+    fn finish<T>(
         &mut self,
-        done: Result<Result<(), tokio_postgres::Error>, tokio::time::error::Elapsed>,
-    ) -> Result<(), Failed> {
+        done: Result<Result<T, tokio_postgres::Error>, tokio::time::error::Elapsed>,
+    ) -> Result<T, Failed> {
         let Ok(done) = done else {
-            return Err(Failed::Broken("no answer in time".to_owned()));
+            return Err(Failed::Broken(NO_ANSWER.to_owned()));
         };
         self.is_busy = false;
-        let Err(error) = done else { return Ok(()) };
-        let Some(refusal) = error.as_db_error() else {
-            return Err(Failed::Broken(told(&error)));
-        };
-        let problem = refusal.message().to_owned();
-        // What ends a session may have come behind a commit.
-        if refusal.parsed_severity() != Some(Severity::Error) {
-            return Err(Failed::Broken(problem));
-        }
-        Err(match refusal.code() {
-            code if *code == SqlState::QUERY_CANCELED => Failed::Late(problem),
-            code if code.code() == statements::EXISTS => Failed::Exists(problem),
-            code if *code == SqlState::UNDEFINED_OBJECT => Failed::Missing(problem),
-            _ => Failed::Refused(problem),
+        done.map_err(|error| {
+            let problem = describe(&error);
+            // A fatal error may arrive after the commit.
+            let rejected = error.as_db_error();
+            match rejected.filter(|error| error.parsed_severity() == Some(Severity::Error)) {
+                None => Failed::Broken(problem),
+                Some(error) if *error.code() == SqlState::QUERY_CANCELED => Failed::Late(problem),
+                Some(error) if error.code().code() == statements::EXISTS => Failed::Exists(problem),
+                Some(_) => Failed::Refused(problem),
+            }
         })
     }
 }
 
-async fn log_in(
-    address: &Address,
-    server: &PostgresServer,
-    password: &Secret<String>,
-) -> Result<Session, LoginError> {
-    let config = address.with_password(password.expose());
-    let (stream, host) = address.open().await?;
-    let failed = |error: tokio_postgres::Error| LoginError {
-        problem: told(&error),
-        is_password: error.code() == Some(&SqlState::INVALID_PASSWORD),
-    };
-    let (client, task) = if address.tls {
-        let mut tls = MakeRustlsConnect::new(tls(server)?);
-        let tls = MakeTlsConnect::<Stream>::make_tls_connect(&mut tls, &host);
-        let tls = tls.map_err(|error| error.to_string())?;
-        let (client, connection) = config.connect_raw(stream, tls).await.map_err(failed)?;
-        (client, tokio::spawn(async move { drop(connection.await) }))
-    } else {
-        let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(failed)?;
-        (client, tokio::spawn(async move { drop(connection.await) }))
-    };
-    Ok(Session {
-        client,
-        task,
-        is_busy: false,
-        ended: 0,
-        since: Instant::now(),
-    })
-}
-
-fn tls(server: &PostgresServer) -> Result<ClientConfig, String> {
-    let config = trusting(authorities(&server.authorities)?)?;
-    let own = server.certificate.expose().as_bytes();
-    if own.is_empty() {
-        return Ok(config.with_no_client_auth());
-    }
-    let wrong = |_| "tls_certificate: not a certificate and its key in PEM".to_owned();
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(own).collect();
-    let key = PrivateKeyDer::from_pem_slice(own).map_err(wrong)?;
-    let config = config.with_client_auth_cert(chain.map_err(wrong)?, key);
-    config.map_err(|error| format!("tls_certificate: {error}"))
-}
-
-/// The word of the server, or what went wrong on the way.
-fn told(error: &tokio_postgres::Error) -> String {
-    if let Some(refusal) = error.as_db_error() {
-        return refusal.message().to_owned();
+/// Returns the server's message, or the chain of causes of a connection error.
+pub(super) fn describe(error: &tokio_postgres::Error) -> String {
+    if let Some(error) = error.as_db_error() {
+        // These details name the missing privilege or the blocking objects. Other details can quote row values.
+        let has_safe_detail = [
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+        ]
+        .contains(error.code());
+        return match error.detail().filter(|_| has_safe_detail) {
+            Some(detail) => format!("{}: {}", error.message(), detail.replace('\n', "; ")),
+            None => error.message().to_owned(),
+        };
     }
     let mut text = error.to_string();
     let mut source = error.source();

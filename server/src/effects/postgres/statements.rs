@@ -1,25 +1,20 @@
-//! The text that a PostgreSQL server is sent: what users have written, with names, passwords and ends filled in, and what
-//! has to stand around it. All that makes or ends users takes one lock, and waits for whoever has it.
+//! The SQL that creates and changes users: the operator's statements with their placeholders filled in, and the checks
+//! around them. Each transaction holds Tenure's advisory lock.
 
-use std::{
-    fmt::Write,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
-use postgres_protocol::{
-    escape::{escape_identifier, escape_literal},
-    password::scram_sha_256,
-};
+use postgres_protocol::{escape::escape_literal, password::scram_sha_256};
 use prost_types::Timestamp;
-use tenure_backends::postgres::{EndedUser, Statements};
+use tenure_backends::postgres::Statements;
 use tenure_core::{barrier::NameChain, state::ConnectionKey, types::Ttl};
 use zeroize::Zeroizing;
 
-use super::ClusterId;
+use super::{
+    ClusterId,
+    script::{do_block, lock, variable},
+};
 use crate::limits::{DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX, MARKED_USERS_PAGE};
 
-/// The users of a server are one table, and those who write to it side by side send each other back.
-const LOCK: &str = "SELECT pg_advisory_xact_lock(8389754676633367137);\n";
 const EXPIRATION: &str = "{{expiration}}";
 /// What PostgreSQL keeps of a password begins so.
 const KEPT_PASSWORD: &str = "SCRAM-SHA-256$";
@@ -28,60 +23,68 @@ pub(super) const EXISTS: &str = "TN001";
 /// A user may log in for so much longer than its lease lives: that begins when the user is there.
 const EXPIRATION_MARGIN_SECONDS: u64 = 15;
 
-/// What each session begins with: the server ends what takes too long, also if nobody waits for it any more.
+/// Returns the settings of a new session. The server cancels slow work even if Tenure no longer waits for it.
 pub(super) fn session() -> String {
     let most = DATABASE_STATEMENT_MS_MAX;
-    format!(
-        "SELECT set_config('statement_timeout', '{most}', false), \
-         set_config('idle_in_transaction_session_timeout', '{most}', false)"
-    )
+    format!("SET statement_timeout = {most}; SET idle_in_transaction_session_timeout = {most}")
 }
 
-/// Notes in the session until when a user may be made, by the clock of the server.
+/// Returns a query for the time, by the server's clock, until which a transaction that starts now may commit.
 pub(super) fn deadline() -> String {
     let seconds = DATABASE_STATEMENT_MS_MAX / 1_000;
-    format!(
-        "SELECT set_config('tenure.deadline', (extract(epoch from clock_timestamp()) + {seconds})::text, false)"
+    format!("SELECT extract(epoch from clock_timestamp()) + {seconds}")
+}
+
+/// Marks the transaction, so that `check_in_time` can detect statements that end it.
+const OPEN: &str = "SET LOCAL tenure.transaction = 'open';\n";
+
+/// Returns a statement that fails if the transaction was ended or is too late. It runs last and under the lock, so a
+/// revocation that gets the lock after the deadline sees the final outcome.
+fn check_in_time(commit_by: &str) -> String {
+    do_block(
+        &[variable("commit_by", "float8", commit_by)],
+        "IF current_setting('tenure.transaction', true) IS DISTINCT FROM 'open' THEN
+RAISE EXCEPTION 'the statements must not end the transaction that they stand in'; END IF;
+IF extract(epoch from clock_timestamp()) > commit_by THEN RAISE EXCEPTION 'it took too long'; END IF;",
     )
 }
 
-/// Marks the transaction that follows: statements that end it are found out by that.
-const OPEN: &str = "SELECT set_config('tenure.transaction', 'open', true);\n";
-/// Undoes the transaction if the statements have ended it, or if it is too late. It is the last thing to look at: the
-/// lock is held, for which others wait.
-const IN_TIME: &str = "IF current_setting('tenure.transaction', true) IS DISTINCT FROM 'open' THEN
-RAISE EXCEPTION 'the statements must not end the transaction that they stand in'; END IF;
-IF extract(epoch from clock_timestamp()) > current_setting('tenure.deadline')::float8 THEN
-RAISE EXCEPTION 'it took too long'; END IF;";
-
-/// Makes a user, if that is done in time: the last statement looks, under the lock that whoever ends the user waits for.
-/// It looks for the user, too: one that was made under another name would never be found again.
-pub(super) fn create(statements: &Statements, mark: &str) -> Zeroizing<String> {
-    let mut text = Zeroizing::new([LOCK, OPEN].concat());
-    let name = escape_literal(&statements.name);
-    let _ = writeln!(
-        *text,
-        "DO $tenure$ BEGIN
-IF EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN
-RAISE EXCEPTION 'there is a user of this name already' USING ERRCODE = '{EXISTS}'; END IF;
-END $tenure$;"
+/// Returns the transaction that creates and marks a user. It fails unless the user gets exactly the given name,
+/// because revocation would not find it otherwise.
+pub(super) fn create(statements: &Statements, mark: &str, commit_by: &str) -> Zeroizing<String> {
+    let variables = [
+        variable("username", "name", &statements.name),
+        variable("mark", "text", mark),
+    ];
+    let before = format!(
+        "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
+RAISE EXCEPTION 'there is a user of this name already' USING ERRCODE = '{EXISTS}'; END IF;"
     );
-    text.push_str(&filled(statements));
-    let mark = escape_literal(mark);
-    // Whoever makes users by a function may have no right to it.
-    let _ = writeln!(
-        *text,
-        "DO $tenure$ BEGIN
-EXECUTE format('COMMENT ON ROLE %I IS %L', {name}, concat_ws(' ', pg_catalog.shobj_description(
-(SELECT oid FROM pg_catalog.pg_roles WHERE rolname = {name}), 'pg_authid'), {mark}));
-EXCEPTION WHEN insufficient_privilege OR undefined_object THEN NULL; END $tenure$;
-DO $tenure$ BEGIN
-{IN_TIME}
-IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN
+    // An admin that creates users through a function may not be allowed to comment on them.
+    let after = "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
 RAISE EXCEPTION 'the statements made no user of exactly the given name: it has to stand in double quotes'; END IF;
-END $tenure$;"
-    );
-    text
+BEGIN EXECUTE format('COMMENT ON ROLE %I IS %L', username,
+concat_ws(' ', shobj_description((SELECT oid FROM pg_roles WHERE rolname = username), 'pg_authid'), mark));
+EXCEPTION WHEN insufficient_privilege THEN NULL; END;";
+    let parts: [&str; 6] = [
+        &lock(),
+        OPEN,
+        &do_block(&variables, &before),
+        &filled(statements),
+        &do_block(&variables, after),
+        &check_in_time(commit_by),
+    ];
+    Zeroizing::new(parts.concat())
+}
+
+/// Returns a statement that fails if the session's user could not revoke the existing users of a connection.
+pub(super) fn check_admin(connection: &ConnectionKey) -> String {
+    let connection = hex::encode(connection.name.as_bytes());
+    let pattern = format!("(^| )tenure:[0-9a-f]*:{connection}:");
+    do_block(
+        &[variable("connection_pattern", "text", pattern)],
+        include_str!("sql/check_admin.sql"),
+    )
 }
 
 /// What a user of a connection is marked with, so that it is known without its lease, and that for which lease it was
@@ -108,11 +111,15 @@ AND u.rolname > {after} ORDER BY u.rolname LIMIT {MARKED_USERS_PAGE}"
     )
 }
 
-/// Sets a password, if that is done in time.
-pub(super) fn set_password(statements: &Statements) -> Zeroizing<String> {
-    let mut text = Zeroizing::new([LOCK, OPEN, &filled(statements)].concat());
-    let _ = writeln!(*text, "DO $tenure$ BEGIN\n{IN_TIME}\nEND $tenure$;");
-    text
+/// Returns the transaction that sets a password, unless it is too late.
+pub(super) fn set_password(statements: &Statements, commit_by: &str) -> Zeroizing<String> {
+    let parts: [&str; 4] = [
+        &lock_for_change(),
+        OPEN,
+        &filled(statements),
+        &check_in_time(commit_by),
+    ];
+    Zeroizing::new(parts.concat())
 }
 
 /// A problem as it may be told: a server repeats what it can't read, which may be the password.
@@ -138,110 +145,20 @@ pub(super) fn without_password(problem: String, statements: Option<&Statements>)
 
 /// Changes a user.
 pub(super) fn change(statements: &Statements) -> Zeroizing<String> {
-    Zeroizing::new([LOCK, &filled(statements)].concat())
+    Zeroizing::new([lock_for_change().as_str(), &filled(statements)].concat())
 }
 
-/// Waits until nobody else makes or ends users.
-pub(super) fn wait() -> &'static str {
-    LOCK
-}
-
-/// Keeps users from logging in. Where only a function of the database may do that, their own statements call it.
-pub(super) fn lock_out(users: &[EndedUser]) -> String {
-    let names = array(users);
+/// Takes the advisory lock for a change to an existing user. That user may have locked its own row, and must not keep
+/// the advisory lock from everyone else for long.
+fn lock_for_change() -> String {
     format!(
-        "{LOCK}DO $tenure$ DECLARE one name; BEGIN FOREACH one IN ARRAY {names} LOOP
-BEGIN EXECUTE format('ALTER ROLE %I NOLOGIN', one);
-EXCEPTION WHEN insufficient_privilege THEN NULL; END; END LOOP; END $tenure$;"
+        "{}SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};\n",
+        lock()
     )
 }
 
-/// Lets the connection's own user end their sessions and take over what they own, if it can: a superuser needs no leave.
-/// Nobody can be a member of its own members, so they leave the groups that would make it one.
-pub(super) fn take_over(users: &[EndedUser]) -> String {
-    let names = array(users);
-    format!(
-        "{LOCK}DO $tenure$ DECLARE one name; held name; BEGIN FOREACH one IN ARRAY {names} LOOP BEGIN
-FOR held IN SELECT g.rolname FROM pg_catalog.pg_auth_members m
-JOIN pg_catalog.pg_roles g ON g.oid = m.roleid JOIN pg_catalog.pg_roles u ON u.oid = m.member
-WHERE u.rolname = one AND pg_catalog.pg_has_role(g.oid, current_user, 'MEMBER')
-LOOP EXECUTE format('REVOKE %I FROM %I', held, one); END LOOP;
-EXECUTE format('GRANT %I TO CURRENT_USER', one);
-EXCEPTION WHEN OTHERS THEN NULL; END; END LOOP; END $tenure$;"
-    )
-}
-
-/// The names of users, as an array for a loop: each statement that stands there once is planned once for all of them.
-fn array(users: &[EndedUser]) -> String {
-    let names = users.iter().map(|user| escape_literal(&user.name));
-    format!("ARRAY[{}]::name[]", names.collect::<Vec<_>>().join(", "))
-}
-
-/// Ends the sessions of users who can't log in any more, and then the users. Others make and end theirs behind it, so
-/// it takes a bounded time as a whole, and waits for no table for long.
-pub(super) fn end(users: &[EndedUser]) -> String {
-    let mut text = LOCK.to_owned();
-    let _ = writeln!(
-        text,
-        "SELECT set_config('lock_timeout', '{DATABASE_TABLE_WAIT_MS_MAX}', true);"
-    );
-    let (usual, own): (Vec<_>, Vec<_>) = users.iter().partition(|user| user.texts.is_empty());
-    if !usual.is_empty() {
-        let literals = usual.iter().map(|user| escape_literal(&user.name));
-        let literals = literals.collect::<Vec<_>>().join(", ");
-        let names = usual.iter().map(|user| escape_identifier(&user.name));
-        let names = names.collect::<Vec<_>>().join(", ");
-        for statement in [
-            format!(
-                "SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity WHERE usename IN ({literals})"
-            ),
-            format!("REASSIGN OWNED BY {names} TO CURRENT_USER"),
-            format!("DROP OWNED BY {names}"),
-            format!("DROP ROLE {names}"),
-        ] {
-            let _ = writeln!(text, "{}{statement};", time_left());
-        }
-    }
-    for user in own {
-        let literal = escape_literal(&user.name);
-        text.push_str(&time_left());
-        let _ = writeln!(
-            text,
-            "DO $tenure$ BEGIN
-PERFORM pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity WHERE usename = {literal};
-EXCEPTION WHEN insufficient_privilege THEN NULL; END $tenure$;"
-        );
-        for statement in &user.texts {
-            let _ = writeln!(text, "{}\n;", with_name(statement, &user.name));
-            text.push_str(&time_left());
-        }
-        let _ = writeln!(
-            text,
-            "DO $tenure$ BEGIN
-IF EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {literal} AND rolcanlogin) THEN
-RAISE EXCEPTION 'the revocation_statements leave a user that can log in'; END IF;
-END $tenure$;"
-        );
-    }
-    text
-}
-
-/// What the next statement may take of the time that all of a text have together.
-fn time_left() -> String {
-    let most = DATABASE_STATEMENT_MS_MAX;
-    format!(
-        "SELECT set_config('statement_timeout', greatest(1, {most} - 1000 * \
-         extract(epoch from clock_timestamp() - statement_timestamp()))::int::text, true);\n"
-    )
-}
-
-/// Whether there is a user of this name, or of one that differs from it only as names without quotes do.
-pub(super) fn exists(name: &str) -> String {
-    let name = escape_literal(name);
-    format!("SELECT true FROM pg_catalog.pg_roles WHERE lower(rolname) = lower({name})")
-}
-
-fn with_name(statement: &str, name: &str) -> String {
+/// Fills in the placeholders for the user name.
+pub(super) fn with_name(statement: &str, name: &str) -> String {
     statement
         .replace("{{name}}", name)
         .replace("{{username}}", name)
@@ -272,13 +189,17 @@ fn filled(statements: &Statements) -> Zeroizing<String> {
         text.push_str("\n;\n");
     }
     if let Some(ttl) = statements.ttl.filter(|_| expires) {
-        // The server's clock may be another one: it is the one that counts there.
-        let (name, seconds) = (escape_literal(&statements.name), seconds(ttl));
-        let _ = writeln!(
-            *text,
-            "DO $tenure$ BEGIN EXECUTE format('ALTER ROLE %I VALID UNTIL %L', {name}, \
-             clock_timestamp() + interval '{seconds} seconds'); END $tenure$;"
-        );
+        // The server's clock is the one that counts. An admin that manages users through functions cannot correct
+        // the time, so its users keep the time by Tenure's clock.
+        let variables = [
+            variable("username", "name", &statements.name),
+            variable("ttl", "interval", format!("{} seconds", seconds(ttl))),
+        ];
+        text.push_str(&do_block(
+            &variables,
+            "BEGIN EXECUTE format('ALTER ROLE %I VALID UNTIL %L', username, clock_timestamp() + ttl);
+EXCEPTION WHEN insufficient_privilege THEN NULL; END;",
+        ));
     }
     text
 }
@@ -317,7 +238,7 @@ mod tests {
             r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}' -- so"#,
             r#"GRANT app TO "{{username}}";"#,
         ];
-        let text = create(&statements(&texts, false), "tenure:a:b");
+        let text = create(&statements(&texts, false), "tenure:a:b", "1");
         assert!(
             text.contains("CREATE ROLE \"v-a\" LOGIN PASSWORD 'SCRAM-SHA-256$4096:"),
             "{}",
@@ -329,7 +250,7 @@ mod tests {
             *text
         );
         assert!(
-            text.contains("interval '75 seconds'") && !text.contains("canary"),
+            text.contains("'75 seconds'") && !text.contains("canary"),
             "{}",
             *text
         );
@@ -340,38 +261,6 @@ mod tests {
         );
         let plain = change(&statements(&["ALTER ROLE x PASSWORD '{{password}}'"], true));
         assert!(plain.contains("PASSWORD 'canary'") && !plain.contains("VALID UNTIL"));
-    }
-
-    #[test]
-    fn a_user_is_ended_as_its_role_says() {
-        let user = |texts: &[&str]| EndedUser {
-            name: "v-\"a".to_owned(),
-            texts: texts.iter().map(|text| (*text).to_owned()).collect(),
-        };
-        let usual = end(&[user(&[])]);
-        assert!(
-            usual.contains("DROP OWNED BY \"v-\"\"a\";\n")
-                && usual.ends_with("DROP ROLE \"v-\"\"a\";\n"),
-            "{usual}"
-        );
-        // Many cost the server one statement of each kind.
-        let many = end(&[user(&[]), user(&["SELECT gone()"]), user(&[])]);
-        assert!(many.contains("DROP ROLE \"v-\"\"a\", \"v-\"\"a\";\n") && many.contains("gone()"));
-        let own = end(&[user(&["SELECT gone('{{name}}')"])]);
-        assert!(
-            own.contains("\nSELECT gone('v-\"a')\n;\n") && !own.contains("DROP"),
-            "{own}"
-        );
-        // They run whoever may do what, and it is looked at what they leave.
-        assert!(
-            own.contains("EXCEPTION WHEN insufficient_privilege") && own.contains("rolcanlogin")
-        );
-        // What nobody may do for a user doesn't keep it from being locked out.
-        let locked_out = lock_out(&[user(&[])]);
-        assert!(
-            locked_out.contains("NOLOGIN") && !locked_out.contains("GRANT"),
-            "{locked_out}"
-        );
     }
 
     #[test]
@@ -397,19 +286,19 @@ mod tests {
         ] {
             assert_eq!(without_password(said.to_owned(), Some(&plain)), told);
         }
-        let text = set_password(&statements(
-            &["ALTER ROLE x PASSWORD '{{password}}'"],
-            false,
-        ));
-        let (before, after) = text.split_once("ALTER ROLE").unwrap();
-        assert!(before.starts_with(LOCK) && after.contains("tenure.deadline"));
+        let text = set_password(
+            &statements(&["ALTER ROLE x PASSWORD '{{password}}'"], false),
+            "12.5",
+        );
+        let (before, after) = text.split_once("ALTER ROLE x").unwrap();
+        assert!(before.starts_with(&lock()) && after.contains("'12.5'"));
     }
 
     #[test]
     fn a_user_is_made_under_its_name_or_not_at_all() {
-        let text = create(&statements(&["CREATE ROLE {{name}}"], false), "");
+        let text = create(&statements(&["CREATE ROLE {{name}}"], false), "", "1");
         let (before, after) = text.split_once("CREATE ROLE v-a").unwrap();
-        let is_there = "EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = 'v-a')";
+        let is_there = "EXISTS (SELECT FROM pg_roles WHERE rolname = username)";
         assert!(
             before.contains(&format!("IF {is_there}")) && before.contains(EXISTS),
             "{before}"

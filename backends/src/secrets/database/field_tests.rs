@@ -1,0 +1,201 @@
+//! Each field of Vault's and OpenBao's database endpoints is implemented, stored or rejected.
+
+use serde_json::Value;
+use tenure_core::cluster_version::ClusterVersion;
+
+use super::{tests::world, *};
+use crate::{postgres::PostgresAnswer, testing::*};
+
+fn warnings(world: &mut TestCluster, path: &str, data: &Value) -> Vec<String> {
+    let data = data.to_string();
+    let request = TestRequest::of(Verb::Write, data.as_bytes());
+    world.ask(path, request).unwrap().warnings
+}
+
+#[test]
+fn unsupported_fields_are_rejected_unless_they_have_the_default_value() {
+    let static_role = json!({"db_name": "pg", "username": "report", "rotation_period": "1h"});
+    let connection = ("db/config/pg", json!({}));
+    let role = ("db/roles/app", json!({}));
+    let static_role = ("db/static-roles/other", static_role);
+    for ((path, base), field, value, default) in [
+        (&connection, "rotation_period", json!("24h"), json!(0)),
+        (
+            &connection,
+            "rotation_schedule",
+            json!("0 * * * *"),
+            json!(""),
+        ),
+        (&connection, "rotation_window", json!(3600), json!("0s")),
+        (&connection, "rotation_policy", json!("daily"), json!("")),
+        (
+            &connection,
+            "skip_static_role_import_rotation",
+            json!(true),
+            json!(false),
+        ),
+        (&connection, "self_managed", json!("true"), json!(false)),
+        (&connection, "auth_type", json!("gcp_iam"), json!("")),
+        (&connection, "service_account_json", json!("{}"), json!("")),
+        (&connection, "private_key", json!("key"), json!("")),
+        (
+            &role,
+            "credential_type",
+            json!("rsa_private_key"),
+            json!("password"),
+        ),
+        (
+            &static_role,
+            "credential_type",
+            json!("client_certificate"),
+            json!(""),
+        ),
+        (
+            &static_role,
+            "rotation_schedule",
+            json!("0 * * * *"),
+            json!(""),
+        ),
+        (&static_role, "rotation_window", json!("1h"), json!(0)),
+        (
+            &static_role,
+            "skip_import_rotation",
+            json!(true),
+            json!(false),
+        ),
+        (&static_role, "password", json!("current"), json!("")),
+        (
+            &static_role,
+            "self_managed_password",
+            json!("current"),
+            json!(null),
+        ),
+    ] {
+        let (mut world, mut data) = (world(), base.clone());
+        let before = world.store.records().clone();
+        data[field] = value;
+        let error = world.write(path, data.clone()).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{field}: ")), "{error}");
+        assert!(
+            *world.store.records() == before,
+            "{field} changed the state"
+        );
+        data[field] = default;
+        assert_eq!(warnings(&mut world, path, &data), [""; 0], "{field}");
+    }
+}
+
+#[test]
+fn live_data_is_not_returned_for_a_snapshot() {
+    let mut world = world();
+    for path in ["db/static-creds/other", "db/static-roles/other"] {
+        let read = world.read_with(path, json!({"read_snapshot_id": "1"}));
+        let error = read.err().unwrap().to_string();
+        assert!(
+            error.starts_with("read_snapshot_id: not supported"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn fields_without_effect_are_stored_once_the_cluster_version_allows_it() {
+    let mut world = world();
+    let data = json!({
+        "plugin_version": "v1.2.3",
+        "disable_automated_rotation": true,
+        "disable_escaping": "true",
+        "max_idle_connections": -1,
+        "max_connection_lifetime": "90s",
+    });
+    let initial = world.read("db/config/pg").unwrap();
+    world.store.set_cluster_version(ClusterVersion::V1);
+    let ignored = warnings(&mut world, "db/config/pg", &data);
+    assert_eq!(ignored.len(), 5, "{ignored:?}");
+    assert!(ignored[0].starts_with("plugin_version was ignored"));
+    assert_eq!(world.read("db/config/pg").unwrap(), initial);
+
+    world.store.set_cluster_version(ClusterVersion::V2);
+    assert_eq!(warnings(&mut world, "db/config/pg", &data), [""; 0]);
+    world.write("db/config/pg", json!({})).unwrap();
+    let mut expected = initial.clone();
+    expected["plugin_version"] = json!("v1.2.3");
+    expected["disable_automated_rotation"] = json!(true);
+    expected["connection_details"]["disable_escaping"] = json!(true);
+    expected["connection_details"]["max_idle_connections"] = json!(-1);
+    expected["connection_details"]["max_connection_lifetime"] = json!("90s");
+    assert_eq!(world.read("db/config/pg").unwrap(), expected);
+
+    let defaults = json!({
+        "plugin_version": "",
+        "disable_automated_rotation": false,
+        "disable_escaping": false,
+        "max_idle_connections": 0,
+        "max_connection_lifetime": "0s",
+    });
+    world.write("db/config/pg", defaults).unwrap();
+    assert_eq!(world.read("db/config/pg").unwrap(), initial);
+}
+
+#[test]
+fn a_separate_private_key_is_used_and_never_returned() {
+    let mut world = world();
+    let data = json!({"tls_certificate": "certificate", "private_key": "canary-key"});
+    world.write("db/config/pg", data).unwrap();
+    assert!(
+        !world
+            .read("db/config/pg")
+            .unwrap()
+            .to_string()
+            .contains("canary")
+    );
+    world.read("db/creds/app").unwrap();
+    let record = world.rows::<Credentials>()[0].value.clone();
+    let checked = world.commit(|context, _| {
+        let crate::EndedCredential::Postgres(server, user) = crate::end_of(context, &record)?
+        else {
+            panic!("not a PostgreSQL user");
+        };
+        assert_eq!(server.certificate.expose(), "certificate\ncanary-key");
+        assert_eq!(user.source, "db/creds/app");
+        let txn = Default::default();
+        Ok::<_, Refusal>(tenure_core::token::Plan { txn, response: () })
+    });
+    checked.unwrap();
+}
+
+#[test]
+fn ignored_keys_of_credential_config_are_named() {
+    let data = json!({"credential_config": {"key_bits": 4096, "password_policy": ""}});
+    assert_eq!(
+        warnings(&mut world(), "db/roles/app", &data),
+        [r#"credential_config: ignored keys ["key_bits"]"#]
+    );
+}
+
+#[test]
+fn only_a_new_connection_needs_plugin_name() {
+    let mut world = world();
+    let data = json!({"connection_url": "postgresql://db/app"});
+    let error = world.write("db/config/new", data.clone()).unwrap_err();
+    assert_eq!(error.to_string(), "plugin_name: this field is required");
+    world.write("db/config/pg", data).unwrap();
+}
+
+#[test]
+fn a_new_admin_is_checked_only_while_users_exist() {
+    let mut world = world();
+    let admin = |name: &str| json!({"username": name, "verify_connection": false});
+    let denied = PostgresAnswer::Refused("it cannot revoke them".to_owned());
+    world.database = denied.clone();
+    world.write("db/config/pg", admin("second")).unwrap();
+    world.database = PostgresAnswer::Done;
+    world.read("db/creds/app").unwrap();
+    world.database = denied;
+    world.write("db/config/pg", admin("second")).unwrap();
+    let rejected = world.write("db/config/pg", admin("third"));
+    assert_eq!(reason(rejected), "CONNECTION_IN_USE");
+    world.database = PostgresAnswer::Unreachable("no route".to_owned());
+    let warned = warnings(&mut world, "db/config/pg", &admin("third"));
+    assert!(warned[0].starts_with("failed to check"), "{warned:?}");
+}

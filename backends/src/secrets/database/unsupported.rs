@@ -1,0 +1,71 @@
+//! Fields of Vault's database engine that Tenure does not implement and must not ignore. Clients such as Terraform
+//! send every field, so the default values are accepted.
+
+use tenure_core::refusal::Refusal;
+
+use crate::{
+    fields::{Field, FieldKind},
+    request::Request,
+};
+
+const ROOT_ROTATION: &str = "Not supported: automatic root rotation. Call rotate-root instead.";
+const SKIP_ROTATION: &str =
+    "Not supported: a static role's password is always rotated when the role is created.";
+const SELF_MANAGED: &str = "Not supported: static roles are rotated by the connection's user, which needs no current password.";
+const CLOUD_LOGIN: &str = "Not supported: Tenure logs in with a password or a client certificate.";
+const SCHEDULE: &str = "Not supported: rotation schedules. Use rotation_period instead.";
+
+pub(super) const ROOT_PERIOD: Field =
+    Field::new("rotation_period", FieldKind::Duration, ROOT_ROTATION);
+pub(super) const ROOT_SCHEDULE: Field =
+    Field::new("rotation_schedule", FieldKind::Text, ROOT_ROTATION);
+pub(super) const ROOT_WINDOW: Field =
+    Field::new("rotation_window", FieldKind::Duration, ROOT_ROTATION);
+pub(super) const ROOT_POLICY: Field = Field::new("rotation_policy", FieldKind::Text, ROOT_ROTATION);
+pub(super) const SKIP_IMPORTS: Field = Field::new(
+    "skip_static_role_import_rotation",
+    FieldKind::Bool,
+    SKIP_ROTATION,
+);
+pub(super) const SELF_MANAGED_ROLES: Field =
+    Field::new("self_managed", FieldKind::Bool, SELF_MANAGED);
+pub(super) const AUTH_TYPE: Field = Field::new("auth_type", FieldKind::Text, CLOUD_LOGIN);
+pub(super) const SERVICE_ACCOUNT: Field =
+    Field::new("service_account_json", FieldKind::Text, CLOUD_LOGIN).secret();
+
+pub(super) const STATIC_SCHEDULE: Field =
+    Field::new("rotation_schedule", FieldKind::Text, SCHEDULE);
+pub(super) const STATIC_WINDOW: Field =
+    Field::new("rotation_window", FieldKind::Duration, SCHEDULE);
+pub(super) const SKIP_IMPORT: Field =
+    Field::new("skip_import_rotation", FieldKind::Bool, SKIP_ROTATION);
+pub(super) const STATIC_PASSWORD: Field =
+    Field::new("password", FieldKind::Text, SELF_MANAGED).secret();
+pub(super) const SELF_MANAGED_PASSWORD: Field =
+    Field::new("self_managed_password", FieldKind::Text, SELF_MANAGED).secret();
+
+pub(super) const READ_SNAPSHOT: Field = Field::new(
+    "read_snapshot_id",
+    FieldKind::Text,
+    "Not supported: reading from a snapshot.",
+);
+
+/// Rejects the first unsupported field among `fields` that has a value other than its default. A field is unsupported
+/// if its help says so, and the help is also the reason.
+pub(super) fn reject(request: &Request<'_>, fields: &[Field]) -> Result<(), Refusal> {
+    for field in fields {
+        let Some(reason) = field.help.strip_prefix("Not supported: ") else {
+            continue;
+        };
+        let is_set = match field.kind {
+            FieldKind::Bool => request.boolean(field)?.unwrap_or(false),
+            FieldKind::Duration => request.duration(field)?.is_some_and(|ttl| !ttl.is_zero()),
+            _ => request.text(field)?.is_some_and(|text| !text.is_empty()),
+        };
+        if is_set {
+            let reason = format!("not supported: {}", reason.trim_end_matches('.'));
+            return Err(Refusal::argument(field.name, reason));
+        }
+    }
+    Ok(())
+}

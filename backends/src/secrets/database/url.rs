@@ -1,0 +1,144 @@
+//! Inspects a `connection_url` without connecting: its password, its user and the database that it leads to.
+
+/// An address as it may be shown: without a password that stands in it.
+pub(super) fn shown(url: &str) -> String {
+    const HIDDEN: &str = "***";
+    const PLACE: &str = "{{password}}";
+    let Some((scheme, rest)) = url.split_once("://") else {
+        // There may be spaces around =.
+        let text: String = url.split_whitespace().collect();
+        let text = text.replace(&format!("password={PLACE}"), "");
+        return match text.contains("password=") {
+            true => HIDDEN.to_owned(),
+            false => url.to_owned(),
+        };
+    };
+    // Any letter of a name may be written by its number.
+    let is_secret = |part: &str| {
+        let (name, value) = part.split_once('=').unwrap_or_default();
+        (name == "password" || name.contains('%')) && value != PLACE
+    };
+    let query = rest.split_once('?').map_or("", |(_, query)| query);
+    if query.split('&').any(is_secret) {
+        return HIDDEN.to_owned();
+    }
+    match rest.rsplit_once('@') {
+        Some((user, _)) if user.split_once(':').is_some_and(|(_, own)| own == PLACE) => {
+            url.to_owned()
+        }
+        Some((_, place)) => format!("{scheme}://{HIDDEN}@{place}"),
+        None => url.to_owned(),
+    }
+}
+
+/// Whether an address says as whom to log in, and not by places alone.
+pub(super) fn names_user(url: &str) -> bool {
+    let places = ["{{username}}", "{{password}}"];
+    if places.iter().all(|place| url.contains(place)) {
+        return false;
+    }
+    let Some((_, rest)) = url.split_once("://") else {
+        // There may be spaces around =.
+        let text: String = url.split_whitespace().collect();
+        return ["user=", "password="]
+            .iter()
+            .any(|name| text.contains(name));
+    };
+    let query = rest.split_once('?').map_or("", |(_, query)| query);
+    let names = query.split('&').filter_map(|part| part.split_once('='));
+    // Any letter of a name may be written by its number.
+    let is_own = |name: &str| ["user", "password"].contains(&name) || name.contains('%');
+    rest.contains('@') || names.map(|(name, _)| name).any(is_own)
+}
+
+/// What of an address says where it leads: neither as whom, nor whether over TLS.
+pub(super) fn place(url: &str) -> String {
+    const ELSE: [&str; 6] = [
+        "user=",
+        "password=",
+        "sslmode=",
+        "sslrootcert=",
+        "connect_timeout=",
+        "target_session_attrs=",
+    ];
+    let is_place = |part: &&str| !ELSE.iter().any(|name| part.starts_with(name));
+    let Some((_, rest)) = url.split_once("://") else {
+        return url
+            .split_whitespace()
+            .filter(is_place)
+            .collect::<Vec<_>>()
+            .join(" ");
+    };
+    let rest = rest.split_once('@').map_or(rest, |(_, rest)| rest);
+    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let query = query.split('&').filter(is_place).collect::<Vec<_>>();
+    [path, &query.join("&")].join("?")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_password_is_shown() {
+        for (url, wanted) in [
+            (
+                "postgresql://{{username}}:{{password}}@h/d",
+                "postgresql://{{username}}:{{password}}@h/d",
+            ),
+            ("postgresql://u:p@ss@h/d", "postgresql://***@h/d"),
+            ("postgresql://h/d?password=p", "***"),
+            ("postgresql://h/d?pass%77ord=p", "***"),
+            (
+                "postgresql://{{username}}:p@h/d?x={{password}}",
+                "postgresql://***@h/d?x={{password}}",
+            ),
+            ("host=h password=p", "***"),
+            ("host=h user=u password = p", "***"),
+            (
+                "host=h password={{password}}",
+                "host=h password={{password}}",
+            ),
+            ("postgresql://h/d", "postgresql://h/d"),
+        ] {
+            assert_eq!(shown(url), wanted);
+        }
+    }
+
+    #[test]
+    fn an_address_may_have_a_user_of_its_own() {
+        for (url, wanted) in [
+            ("postgresql://{{username}}:{{password}}@h/d", false),
+            ("postgresql://h/d?sslmode=disable", false),
+            ("host=h user={{username}} password={{password}}", false),
+            ("host=h dbname=d", false),
+            ("postgresql://{{username}}:p@h/d", true),
+            ("postgresql://h/d?user=u", true),
+            ("postgresql://h/d?pass%77ord=p", true),
+            ("host=h user=u", true),
+            ("host=h password = p", true),
+        ] {
+            assert_eq!(names_user(url), wanted, "{url}");
+        }
+    }
+
+    #[test]
+    fn an_address_leads_elsewhere_with_its_host_port_or_name() {
+        let url = "postgresql://{{username}}:{{password}}@h:5432/d?sslmode=disable";
+        for (other, is_same) in [
+            ("postgres://u:p@h:5432/d", true),
+            ("postgresql://{{username}}:{{password}}@h:5433/d", false),
+            ("postgresql://{{username}}:{{password}}@i:5432/d", false),
+            ("postgresql://{{username}}:{{password}}@h:5432/e", false),
+            (
+                "postgresql://{{username}}:{{password}}@h:5432/d?host=i",
+                false,
+            ),
+        ] {
+            assert_eq!(place(url) == place(other), is_same, "{other}");
+        }
+        let text = "host=h user=u password=p dbname=d";
+        assert_eq!(place(text), place("host=h dbname=d sslmode=disable"));
+        assert_ne!(place(text), place("host=h user=u password=p dbname=e"));
+    }
+}

@@ -1,0 +1,348 @@
+//! Revokes database users: disables their logins, terminates their sessions, and then drops them or runs their
+//! revocation statements. The first two steps wait for no lock that a user can keep.
+
+use std::time::Duration;
+
+use postgres_protocol::escape::escape_identifier;
+use tenure_backends::postgres::EndedUser;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    script::{self, array, array_variable, do_block, variable},
+    session::{Failed, Session},
+    statements::with_name,
+};
+use crate::limits::{
+    DATABASE_DISABLE_LOGIN_MS_MAX, DATABASE_SESSION_EXIT_MS_MAX, DATABASE_SESSION_EXIT_POLL_MS,
+    DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX,
+};
+
+/// Appears in the error of a commit that `sql/join.sql` prevents.
+const COMMIT_GUARD: &str = "tenure_commit_guard";
+/// How many process IDs an error lists.
+const LISTED_SESSIONS_MAX: usize = 8;
+
+/// Why some users are not revoked.
+pub(super) struct Incomplete {
+    pub problem: String,
+    /// Whether the users may have been dropped, so that only their sessions remain.
+    pub is_committed: bool,
+}
+
+/// Revokes users together. Returns `None` if all of them are revoked.
+///
+/// # Errors
+/// The advisory lock is not available in time, which is not the fault of these users.
+pub(super) async fn revoke(
+    session: &mut Session,
+    users: &[EndedUser],
+    deadline: Instant,
+) -> Result<Option<Incomplete>, String> {
+    let mut revocation = Revocation {
+        session,
+        users,
+        deadline,
+        is_committed: false,
+    };
+    // This runs without the advisory lock, so that no holder of the lock can extend a user's access.
+    if let Err(failed) = revocation.lock_out().await
+        && !revocation.session.is_open()
+    {
+        return Ok(Some(revocation.explain(failed).await));
+    }
+    let waited = revocation.run(&script::lock()).await;
+    waited.map_err(Failed::into_problem)?;
+    revocation.session.revoked += users.len();
+    match revocation.remove().await {
+        Ok(()) => Ok(None),
+        Err(failed) => Ok(Some(revocation.explain(failed).await)),
+    }
+}
+
+struct Revocation<'a> {
+    session: &'a mut Session,
+    users: &'a [EndedUser],
+    deadline: Instant,
+    is_committed: bool,
+}
+
+impl Revocation<'_> {
+    async fn run(&mut self, text: &str) -> Result<(), Failed> {
+        self.session.run(text, self.deadline).await
+    }
+
+    /// Returns the first column of a query's result.
+    async fn column(&mut self, query: &str) -> Result<Vec<String>, Failed> {
+        let rows = self.session.query(query, self.deadline).await?;
+        let values = rows.into_iter().filter_map(|row| row.into_iter().next());
+        Ok(values.collect())
+    }
+
+    /// Returns a column of `pg_roles` for the users that exist.
+    async fn role_column(&mut self, column: &str) -> Result<Vec<String>, Failed> {
+        let names = array("name", names(self.users));
+        let query = format!("SELECT {column} FROM pg_roles WHERE rolname = ANY ({names})");
+        self.column(&query).await
+    }
+
+    /// Commits NOLOGIN, and then signals the sessions that logged in before the commit.
+    async fn lock_out(&mut self) -> Result<(), Failed> {
+        self.run(&disable_login(self.users)).await?;
+        let names = array("name", names(self.users));
+        let pids = self.sessions(&format!("usename = ANY ({names})")).await?;
+        match pids.is_empty() {
+            true => Ok(()),
+            false => self.run(&terminate(&pids)).await,
+        }
+    }
+
+    async fn remove(&mut self) -> Result<(), Failed> {
+        // A creation or renewal that held the lock may have enabled a login since the first attempt.
+        let cleanup = do_block(
+            &[script::mark_pattern()],
+            include_str!("sql/leave_revoked_users.sql"),
+        );
+        self.run(&[script::lock(), disable_login(self.users), cleanup].concat())
+            .await?;
+        // Sessions are found by OID, because they lose their user name when the user is dropped.
+        let oids = self.role_column("oid").await?;
+        if oids.len() < self.users.len() {
+            return self.check_missing().await;
+        }
+        let of_users = format!("usesysid = ANY ({})", array("oid", &oids));
+        // Revocation statements may call a function that has the privileges which the admin lacks.
+        let has_statements = self.users.iter().all(|user| !user.texts.is_empty());
+        match self.close_sessions(&of_users, Wait::IfSignalled).await {
+            Err(Failed::Refused(_)) if has_statements => {}
+            closed => closed?,
+        }
+        self.run(&remove(self.users)).await?;
+        self.is_committed = true;
+        self.close_sessions(&of_users, Wait::Always).await
+    }
+
+    /// Succeeds if the only user was never created, or is gone with all its sessions.
+    async fn check_missing(&mut self) -> Result<(), Failed> {
+        let [user] = self.users else {
+            return Err(Failed::Refused("a user does not exist".to_owned()));
+        };
+        let name = array("text", [&user.name]);
+        let query = format!(
+            "SELECT rolname FROM pg_roles WHERE lower(rolname::text) = lower(({name})[1]) LIMIT 1"
+        );
+        if let Some(other) = self.column(&query).await?.pop() {
+            return Err(Failed::Refused(format!(
+                "user {:?} does not exist, but {other:?} does: put {{{{name}}}} in double quotes in \
+                 creation_statements, and drop that user by hand",
+                user.name
+            )));
+        }
+        if !user.is_retry {
+            return Ok(());
+        }
+        // The failed attempt may have dropped the user and left its sessions. Nothing tells them from the sessions of
+        // other dropped users, so they are reported but not terminated.
+        let pids = self
+            .sessions("usesysid IS NOT NULL AND usename IS NULL")
+            .await?;
+        match pids.is_empty() {
+            true => Ok(()),
+            false => Err(sessions_remain(&pids, "their user was dropped")),
+        }
+    }
+
+    /// Returns the process IDs of the sessions that match a condition on `pg_stat_activity`.
+    async fn sessions(&mut self, condition: &str) -> Result<Vec<String>, Failed> {
+        let query = format!("SELECT pid FROM pg_stat_activity WHERE {condition} ORDER BY pid");
+        self.column(&query).await
+    }
+
+    /// Terminates the sessions that match a condition, and waits until they have exited.
+    async fn close_sessions(&mut self, condition: &str, wait: Wait) -> Result<(), Failed> {
+        let give_up = Instant::now() + Duration::from_millis(DATABASE_SESSION_EXIT_MS_MAX);
+        let mut denied = None;
+        loop {
+            let pids = self.sessions(condition).await?;
+            if pids.is_empty() {
+                return Ok(());
+            }
+            if Instant::now() >= give_up || (denied.is_some() && wait == Wait::IfSignalled) {
+                let reason = denied.as_deref().unwrap_or("they did not exit in time");
+                return Err(sessions_remain(&pids, reason));
+            }
+            if denied.is_none() {
+                match self.run(&terminate(&pids)).await {
+                    Err(Failed::Refused(reason)) => denied = Some(reason),
+                    signalled => signalled?,
+                }
+            }
+            sleep(Duration::from_millis(DATABASE_SESSION_EXIT_POLL_MS)).await;
+        }
+    }
+
+    /// Describes a failure, and says so if it leaves a working credential.
+    async fn explain(&mut self, failed: Failed) -> Incomplete {
+        let mut problem = failed.into_problem();
+        if problem.contains(COMMIT_GUARD) {
+            problem = "revocation_statements must not commit their transaction".to_owned();
+        }
+        if self.session.is_open()
+            && let Ok(logins) = self.role_column("rolcanlogin").await
+            && logins.iter().any(|login| login == "t")
+        {
+            problem = format!("the user can still log in: {problem}");
+        }
+        Incomplete {
+            problem,
+            is_committed: self.is_committed,
+        }
+    }
+}
+
+/// When to wait for sessions to exit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    /// Only if the admin was allowed to signal them.
+    IfSignalled,
+    /// In any case, because revocation statements may have signalled them.
+    Always,
+}
+
+fn sessions_remain(pids: &[String], reason: &str) -> Failed {
+    let listed = pids.get(..LISTED_SESSIONS_MAX).unwrap_or(pids).join(", ");
+    Failed::Refused(format!(
+        "sessions are still open (process IDs {listed}) and need pg_terminate_backend: {reason}"
+    ))
+}
+
+fn names<'a>(users: impl IntoIterator<Item = &'a EndedUser>) -> impl Iterator<Item = &'a str> {
+    users.into_iter().map(|user| user.name.as_str())
+}
+
+fn disable_login(users: &[EndedUser]) -> String {
+    let variables = [
+        array_variable("names", "name", names(users)),
+        script::lock_limits(DATABASE_DISABLE_LOGIN_MS_MAX),
+    ];
+    do_block(&variables, include_str!("sql/disable_login.sql"))
+}
+
+/// Returns a statement that signals sessions to exit, and fails if the admin may not signal all of them.
+fn terminate(pids: &[String]) -> String {
+    let script = format!(
+        "DECLARE failure text; BEGIN SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};
+-- include terminate.sql
+IF failure IS NOT NULL THEN RAISE EXCEPTION '%', failure; END IF; END;"
+    );
+    do_block(&[array_variable("pids", "int4", pids)], &script)
+}
+
+/// Returns the transaction that drops users or runs their revocation statements. It holds the advisory lock, so it
+/// has one time limit as a whole and does not wait long for a table.
+fn remove(users: &[EndedUser]) -> String {
+    let mut steps = vec![do_block(
+        &[array_variable("names", "name", names(users))],
+        "DECLARE target name; BEGIN FOREACH target IN ARRAY names LOOP\n-- include join.sql\nEND LOOP; END;",
+    )];
+    let (dropped, custom): (Vec<_>, Vec<_>) = users.iter().partition(|user| user.texts.is_empty());
+    if !dropped.is_empty() {
+        let variables = [
+            array_variable("names", "name", names(dropped.iter().copied())),
+            array_variable("sources", "text", dropped.iter().map(|user| &user.source)),
+        ];
+        let identifiers: Vec<_> = names(dropped).map(escape_identifier).collect();
+        let identifiers = identifiers.join(", ");
+        steps.extend([
+            do_block(&variables, include_str!("sql/reassign.sql")),
+            format!("DROP OWNED BY {identifiers};\n"),
+            format!("DROP ROLE {identifiers};\n"),
+        ]);
+    }
+    for user in custom {
+        for statement in &user.texts {
+            let statement = with_name(&without_commit(statement), &user.name);
+            // The line break ends a trailing comment.
+            steps.push(format!("{statement}\n;\n"));
+        }
+        let check = do_block(
+            &[variable("username", "name", &user.name)],
+            "IF EXISTS (SELECT FROM pg_roles WHERE rolname = username AND rolcanlogin) THEN
+RAISE EXCEPTION 'revocation_statements must drop the user or set NOLOGIN'; END IF;",
+        );
+        steps.push(format!("RESET ROLE;\n{check}"));
+    }
+    steps.push(do_block(&[], include_str!("sql/leave.sql")));
+    // Limits the next statement to the rest of the transaction's time.
+    let time_left = do_block(
+        &[],
+        &format!(
+            "PERFORM set_config('statement_timeout', greatest(1, {DATABASE_STATEMENT_MS_MAX} - 1000 * \
+             extract(epoch FROM clock_timestamp() - statement_timestamp()))::int::text, true);"
+        ),
+    );
+    let mut text = script::lock();
+    text.push_str(&format!(
+        "SET LOCAL lock_timeout = {DATABASE_TABLE_WAIT_MS_MAX};\n"
+    ));
+    for step in steps {
+        text.extend([time_left.as_str(), &step]);
+    }
+    text
+}
+
+/// Removes plain `COMMIT` statements, which would commit the admin's membership in the user. The statements around
+/// them commit together at the end. Other forms of commit fail while the admin is a member.
+fn without_commit(statements: &str) -> String {
+    let is_commit = |statement: &str| {
+        let words = statement.to_ascii_uppercase();
+        let words: Vec<_> = words.split_whitespace().collect();
+        matches!(words[..], ["COMMIT"] | ["COMMIT", "WORK" | "TRANSACTION"])
+    };
+    let kept: Vec<_> = statements
+        .split(';')
+        .filter(|statement| !is_commit(statement))
+        .collect();
+    kept.join(";")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn user(texts: &[&str]) -> EndedUser {
+        EndedUser {
+            name: "v-\"a".to_owned(),
+            texts: texts.iter().map(|text| (*text).to_owned()).collect(),
+            source: "db/creds/app".to_owned(),
+            is_retry: false,
+        }
+    }
+
+    #[test]
+    fn users_without_statements_are_dropped_by_one_statement() {
+        let text = remove(&[user(&[]), user(&["SELECT gone()"]), user(&[])]);
+        assert!(text.contains("\nDROP ROLE \"v-\"\"a\", \"v-\"\"a\";\n"));
+        assert!(text.contains("\nSELECT gone()\n;\n"));
+    }
+
+    #[test]
+    fn revocation_statements_replace_the_default() {
+        let text = remove(&[user(&["SELECT gone('{{name}}')"])]);
+        assert!(text.contains("\nSELECT gone('v-\"a')\n;\n"), "{text}");
+        assert!(!text.contains("DROP") && !text.contains("REASSIGN"));
+    }
+
+    #[test]
+    fn only_plain_commits_are_removed() {
+        for (given, expected) in [
+            ("BEGIN; DROP ROLE a;\ncommit;", "BEGIN; DROP ROLE a;"),
+            ("COMMIT  work", ""),
+            (
+                "SELECT 'a;b'; SELECT commit()",
+                "SELECT 'a;b'; SELECT commit()",
+            ),
+        ] {
+            assert_eq!(without_commit(given), expected);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Builds `DO` blocks from the PL/pgSQL files in `sql/`. A script reads its arguments from variables, so user names
+//! reach the server only as literals.
+
+use postgres_protocol::escape::escape_literal;
+
+use crate::limits::{DATABASE_LOCK_ATTEMPT_MS, DATABASE_STATEMENT_MS_MAX};
+
+/// The advisory lock that serializes Tenure's changes to roles. Every release must use the same key.
+const LOCK_KEY: i64 = 8_389_754_676_633_367_137;
+/// Matches the comment that marks a leased user of any connection and cluster.
+const MARK_PATTERN: &str = "(^| )tenure:[0-9a-f]*:[0-9a-f]+:";
+
+/// The files that a script can name in an `-- include` line. Each one comes before the files that it includes.
+const INCLUDES: [(&str, &str); 3] = [
+    ("terminate.sql", include_str!("sql/terminate.sql")),
+    ("join.sql", include_str!("sql/join.sql")),
+    (
+        "revoke_memberships.sql",
+        include_str!("sql/revoke_memberships.sql"),
+    ),
+];
+
+/// Returns a statement that runs `script` with the given variable declarations.
+///
+/// The script resolves names in `pg_catalog` only. Otherwise a user who can create functions or operators on the
+/// admin's search path could have them run with the admin's privileges.
+pub(super) fn do_block(variables: &[String], script: &str) -> String {
+    let mut script = script.to_owned();
+    for (name, included) in INCLUDES {
+        script = script.replace(&format!("-- include {name}"), included);
+    }
+    let lines = script.lines().map(str::trim);
+    let lines: Vec<_> = lines
+        .filter(|line| !line.is_empty() && !line.starts_with("--"))
+        .collect();
+    let (script, variables) = (lines.join("\n"), variables.concat());
+    let body = format!(
+        "DECLARE original_path pg_catalog.text := pg_catalog.current_setting('search_path');
+BEGIN SET LOCAL search_path = pg_catalog, pg_temp;
+DECLARE {variables}BEGIN
+{script}
+END; PERFORM set_config('search_path', original_path, true); END "
+    );
+    let mut tag = "$tenure$".to_owned();
+    while body.contains(&tag) {
+        tag.insert(1, '_');
+    }
+    format!("DO {tag}{body}{tag};\n")
+}
+
+/// Declares a variable of the SQL type `kind`.
+pub(super) fn variable(name: &str, kind: &str, value: impl ToString) -> String {
+    let value = escape_literal(&value.to_string());
+    format!("{name} pg_catalog.{kind} := {value};\n")
+}
+
+/// Declares an array variable whose elements have the SQL type `kind`.
+pub(super) fn array_variable(
+    name: &str,
+    kind: &str,
+    values: impl IntoIterator<Item = impl ToString>,
+) -> String {
+    format!("{name} pg_catalog.{kind}[] := {};\n", array(kind, values))
+}
+
+/// Returns an array expression whose elements have the SQL type `kind`.
+pub(super) fn array(kind: &str, values: impl IntoIterator<Item = impl ToString>) -> String {
+    let literals = values
+        .into_iter()
+        .map(|value| escape_literal(&value.to_string()));
+    let literals = literals.collect::<Vec<_>>().join(", ");
+    format!("ARRAY[{literals}]::pg_catalog.{kind}[]")
+}
+
+/// Declares `mark_pattern`, which matches the comment of any leased user.
+pub(super) fn mark_pattern() -> String {
+    variable("mark_pattern", "text", MARK_PATTERN)
+}
+
+/// Declares the limits of a script that retries while it waits for a lock.
+pub(super) fn lock_limits(wait_ms_max: u64) -> String {
+    variable("wait_max", "interval", format!("{wait_ms_max} ms"))
+        + &variable("lock_attempt_ms", "int4", DATABASE_LOCK_ATTEMPT_MS)
+}
+
+/// Returns a statement that takes Tenure's advisory lock until the transaction ends. Concurrent changes to the same
+/// catalog row would fail each other, and a revocation must wait for a creation that is still in progress.
+pub(super) fn lock() -> String {
+    // Gives up before the statement timeout, so that the error can name the holder.
+    let wait_ms_max = DATABASE_STATEMENT_MS_MAX - 2 * DATABASE_LOCK_ATTEMPT_MS;
+    let variables = [
+        variable("lock_key", "int8", LOCK_KEY),
+        lock_limits(wait_ms_max),
+        mark_pattern(),
+    ];
+    do_block(&variables, include_str!("sql/lock.sql"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_cannot_close_the_block() {
+        let block = do_block(&[variable("a", "text", "$tenure$ $_tenure$ '")], "NULL;");
+        assert!(block.starts_with("DO $__tenure$") && block.ends_with("$__tenure$;\n"));
+        assert_eq!(block.matches("$__tenure$").count(), 2);
+        assert!(block.contains("'$tenure$ $_tenure$ '''"), "{block}");
+    }
+
+    #[test]
+    fn nested_includes_are_expanded() {
+        let lock = lock();
+        assert!(lock.contains("pg_terminate_backend") && lock.contains("TO CURRENT_USER"));
+        assert!(!lock.contains("--"), "{lock}");
+    }
+}

@@ -1,0 +1,125 @@
+//! The admin of a connection keeps its access, and can always revoke the users that exist.
+
+use super::fixture::{DISABLE, Fixture, expect_error};
+use super::*;
+use crate::run;
+
+/// Counts the admin's memberships in leased users, except those that PostgreSQL 16 gives to a role's creator.
+const MEMBERSHIPS: &str = "SELECT count(*) FROM pg_auth_members
+    WHERE member = 'admin'::regrole AND pg_get_userbyid(roleid) LIKE 'v-%' AND NOT admin_option";
+
+#[test]
+fn membership_in_a_leased_user_is_never_committed() {
+    run(
+        "database::admin::membership_in_a_leased_user",
+        async |scenario| {
+            let mut db = Fixture::start(scenario).await?;
+            // As with rds_iam, the members of this group cannot log in with a password.
+            db.database.sql(
+                "CREATE ROLE by_ticket;
+            CREATE FUNCTION enrol(username text) RETURNS void SECURITY DEFINER LANGUAGE plpgsql
+            AS $$ BEGIN EXECUTE format('GRANT by_ticket TO %I', username); END $$",
+            )?;
+            // From PostgreSQL 16 on, creating such a user already puts the admin into the group.
+            if !db.database.needs_admin_option()? {
+                db.database
+                    .prepend_hba_rule("host all +by_ticket all reject")?;
+            }
+            let needs_membership = format!(r#"DROP OWNED BY "{{{{name}}}}"; {DISABLE}"#);
+            for (revocation, error) in [
+                (needs_membership.clone(), None),
+                (format!("BEGIN; {needs_membership}; COMMIT;"), None),
+                (format!("{DISABLE}; SET ROLE app"), None),
+                (
+                    r#"ALTER ROLE "{{name}}" RENAME TO "v-renamed""#.to_owned(),
+                    None,
+                ),
+                (
+                    "SELECT 1; COMMIT; SELECT 1 / 0".to_owned(),
+                    Some("division by zero"),
+                ),
+                ("SELECT 1; END".to_owned(), Some("must not commit")),
+            ] {
+                db.database.sql("GRANT app TO admin")?;
+                db.role("analyst", "SELECT enrol('{{name}}')", &revocation)
+                    .await?;
+                let user = db.issue("analyst").await?;
+                match error {
+                    None => db.revoke_fully(&user).await?,
+                    Some(error) => expect_error(db.revoke(&user).await?, error)?,
+                }
+                db.expect(MEMBERSHIPS, "0")?;
+                ensure(db.database.admits("admin", "admin-pw"), || {
+                    format!("the admin is locked out after {revocation}")
+                })?;
+            }
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn memberships_from_earlier_releases_are_removed() {
+    run(
+        "database::admin::memberships_from_earlier",
+        async |scenario| {
+            let mut db = Fixture::start(scenario).await?;
+            db.role("kept", "", DISABLE).await?;
+            let revoked = db.issue("kept").await?;
+            db.revoke_fully(&revoked).await?;
+            let live = db.issue("kept").await?;
+            // The first grant is the one that earlier releases committed. The others are the operator's.
+            let grants = format!(
+                r#"CREATE ROLE "v-unmarked"; GRANT "{}", "{}", "v-unmarked" TO CURRENT_USER"#,
+                revoked.name, live.name
+            );
+            db.run_as(("admin", "admin-pw"), &grants)?;
+            db.expect(MEMBERSHIPS, "3")?;
+            let user = db.issue("app").await?;
+            db.revoke_fully(&user).await?;
+            db.expect(MEMBERSHIPS, "2")?;
+            db.expect(
+                &format!("SELECT pg_has_role('admin', '{}', 'USAGE')", revoked.name),
+                "f",
+            )
+        },
+    );
+}
+
+#[test]
+fn a_new_admin_must_be_able_to_revoke_the_existing_users() {
+    run("database::admin::a_new_admin", async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        db.database
+            .sql("CREATE ROLE successor LOGIN PASSWORD 'next-pw'")?;
+        let user = db.issue("app").await?;
+        let _session = db.open_session(&user, "").await?;
+        let successor = json!({"username": "successor", "password": "next-pw"});
+        let mut unverified = successor.clone();
+        unverified["verify_connection"] = json!(false);
+        let url = format!(
+            "postgresql://successor:next-pw@{}/postgres?sslmode=disable",
+            db.database.address
+        );
+        for change in [
+            successor.clone(),
+            unverified,
+            json!({"connection_url": url}),
+        ] {
+            expect_error(db.configure(change).await?, "cannot revoke 1 of the users")?;
+        }
+        db.database.sql("ALTER ROLE successor CREATEROLE")?;
+        if db.database.needs_admin_option()? {
+            expect_error(db.configure(successor.clone()).await?, "ADMIN OPTION")?;
+            db.database.sql("GRANT admin TO successor")?;
+        }
+        db.configure(successor).await?.must_be(204)?;
+        let renewal = json!({"lease_id": user.lease}).to_string();
+        db.http
+            .ask("POST", "sys/leases/renew", &renewal)
+            .await?
+            .must_be(200)?;
+        db.revoke_fully(&user).await?;
+        no_user_is_left(&db.database).await
+    });
+}

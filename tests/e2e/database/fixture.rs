@@ -1,0 +1,127 @@
+//! One node and one PostgreSQL server, for tests of what Tenure does in the database.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+use tenure_tests::Process;
+use tenure_tests::server_cluster::ServerOptions;
+
+use super::*;
+
+/// Revocation statements that keep the user.
+pub(super) const DISABLE: &str = r#"ALTER ROLE "{{name}}" NOLOGIN"#;
+
+/// The engine is mounted at `db`, with the connection `pg` and the role `app`.
+pub(super) struct Fixture {
+    pub database: Postgres,
+    pub http: Http,
+    logs: PathBuf,
+    _cluster: ServerCluster,
+}
+
+impl Fixture {
+    pub async fn start(scenario: &Scenario) -> Outcome<Self> {
+        let database = Postgres::start(&scenario.logs())?;
+        database.sql(ADMIN)?;
+        let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
+        let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
+        let mounted = http.ask("POST", "sys/mounts/db", r#"{"type":"database"}"#);
+        mounted.await?.must_be(204)?;
+        connect(&mut http, "pg", &database).await?;
+        role(&mut http, "app", json!({"creation_statements": CREATION})).await?;
+        Ok(Self {
+            database,
+            http,
+            logs: scenario.logs(),
+            _cluster: cluster,
+        })
+    }
+
+    /// Writes a role whose users get `extra` run after their creation.
+    pub async fn role(&mut self, name: &str, extra: &str, revocation: &str) -> Outcome<()> {
+        let statements = json!({
+            "creation_statements": [CREATION, extra],
+            "revocation_statements": revocation,
+        });
+        role(&mut self.http, name, statements).await
+    }
+
+    /// Updates the connection `pg`.
+    pub async fn configure(&mut self, fields: Value) -> Outcome<Answer> {
+        let fields = fields.to_string();
+        self.http.ask("POST", "db/config/pg", &fields).await
+    }
+
+    pub async fn issue(&mut self, role: &str) -> Outcome<User> {
+        let path = format!("db/creds/{role}");
+        User::of(&self.http.ask("GET", &path, "").await?.must_be(200)?)
+    }
+
+    pub async fn revoke(&mut self, user: &User) -> Outcome<Answer> {
+        let lease = json!({"lease_id": user.lease}).to_string();
+        self.http.ask("POST", "sys/leases/revoke", &lease).await
+    }
+
+    /// Revokes a user, and checks that it has neither a login nor a session when the call returns.
+    pub async fn revoke_fully(&mut self, user: &User) -> Outcome<()> {
+        self.revoke(user).await?.must_be(204)?;
+        ensure(!self.database.admits(&user.name, &user.password), || {
+            format!("{} can still log in", user.name)
+        })?;
+        self.expect(&count_sessions(user), "0")
+    }
+
+    /// Opens a session that runs `statements` and then stays open, in the same transaction.
+    pub async fn open_session(&self, user: &User, statements: &str) -> Outcome<Process> {
+        let statements = format!("{statements}; SELECT pg_sleep(600)");
+        let mut client = self
+            .database
+            .as_user(&user.name, &user.password, &statements);
+        // The name identifies the session after its user is dropped.
+        client.env("PGAPPNAME", &user.name);
+        let session = Process::spawn(client, &self.logs, &user.name).map_err(text)?;
+        let sleeping = format!("{} AND wait_event = 'PgSleep'", count_sessions(user));
+        until("the session is open", BOUND, async || {
+            self.expect(&sleeping, "1")
+        })
+        .await?;
+        Ok(session)
+    }
+
+    /// Runs statements as a user, and returns their output or error.
+    pub fn run_as(&self, (name, password): (&str, &str), statements: &str) -> Outcome<String> {
+        let mut client = self.database.as_user(name, password, statements);
+        let output = client.output().map_err(text)?;
+        match output.status.success() {
+            true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
+            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+        }
+    }
+
+    /// Checks the result of a query that the superuser runs.
+    pub fn expect(&self, query: &str, expected: &str) -> Outcome<()> {
+        let found = self.database.sql(query)?;
+        ensure(found == expected, || {
+            format!("{query}: got {found:?}, expected {expected:?}")
+        })
+    }
+}
+
+impl User {
+    pub(super) fn login(&self) -> (&str, &str) {
+        (&self.name, &self.password)
+    }
+}
+
+pub(super) fn count_sessions(user: &User) -> String {
+    let name = &user.name;
+    format!("SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}'")
+}
+
+/// Checks that a request was rejected with a message that contains `expected`.
+pub(super) fn expect_error(answer: Answer, expected: &str) -> Outcome<()> {
+    let answer = answer.must_be(400)?;
+    ensure(answer.body.contains(expected), || {
+        format!("no {expected:?} in {}", answer.body)
+    })
+}

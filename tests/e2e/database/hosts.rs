@@ -1,0 +1,149 @@
+//! Tenure finds the writable host of a connection, and verifies its certificate as `sslmode` says.
+
+use std::net::{SocketAddr, TcpListener};
+
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use tenure_tests::ports;
+use tenure_tests::server_cluster::Authority;
+
+use super::fixture::{Fixture, expect_error};
+use super::*;
+use crate::run;
+
+/// Returns the fields that move a connection to these hosts.
+fn at(hosts: &[SocketAddr], parameters: &str) -> serde_json::Value {
+    let hosts: Vec<_> = hosts.iter().map(SocketAddr::to_string).collect();
+    let url = format!("postgresql://{}/postgres?{parameters}", hosts.join(","));
+    json!({"connection_url": url, "same_database": true})
+}
+
+#[test]
+fn users_are_revoked_on_the_new_primary_after_a_switchover() {
+    run("database::hosts::users_are_revoked", async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        let standby = db
+            .database
+            .start_standby(&scenario.logs().join("standby"))?;
+        let (old, new) = (db.database.address, standby.address);
+        let read_write = "sslmode=disable&target_session_attrs=read-write";
+        expect_error(db.configure(at(&[new], read_write)).await?, "read-only")?;
+        let on_standby = at(&[new, old], "sslmode=disable&target_session_attrs=standby");
+        expect_error(db.configure(on_standby).await?, "target_session_attrs")?;
+        let mut users = Vec::new();
+        for target in ["read-write", "primary", "any"] {
+            let parameters = format!("sslmode=disable&target_session_attrs={target}");
+            db.configure(at(&[new, old], &parameters))
+                .await?
+                .must_be(204)?;
+            users.push(db.issue("app").await?);
+        }
+        until("the standby has the users", BOUND, async || {
+            ensure(standby.users()?.len() == users.len(), || "not yet".into())
+        })
+        .await?;
+
+        // The old primary becomes read-only without closing Tenure's sessions.
+        db.database
+            .sql("ALTER SYSTEM SET default_transaction_read_only = on")?;
+        db.database.sql("SELECT pg_reload_conf()")?;
+        until("the old primary is read-only", BOUND, async || {
+            db.expect("SHOW transaction_read_only", "on")
+        })
+        .await?;
+        expect_error(db.revoke(&users[0]).await?, "read-only")?;
+        standby.sql("SELECT pg_promote()")?;
+        until("the users are revoked", BOUND, async || {
+            let revoked = db.http.ask("POST", "sys/leases/revoke-prefix/db", "");
+            revoked.await?.must_be(204)
+        })
+        .await?;
+        ensure(standby.users()?.is_empty(), || {
+            "the new primary still has users".into()
+        })
+    });
+}
+
+#[test]
+fn a_silent_host_does_not_hide_the_next_one() {
+    run("database::hosts::a_silent_host", async |scenario| {
+        let mut db = Fixture::start(scenario).await?;
+        // The kernel accepts connections, but nothing responds.
+        let silent = TcpListener::bind((ports::loopback(), 0)).map_err(text)?;
+        let hosts = [silent.local_addr().map_err(text)?, db.database.address];
+        db.configure(at(&hosts, "sslmode=disable&connect_timeout=2"))
+            .await?
+            .must_be(204)?;
+        let user = db.issue("app").await?;
+        db.revoke_fully(&user).await?;
+        // The verification tried the silent host, and so did the first session of the pool.
+        silent.set_nonblocking(true).map_err(text)?;
+        let attempts = silent.incoming().map_while(Result::ok).count();
+        ensure(attempts == 2, || format!("{attempts} attempts"))
+    });
+}
+
+#[test]
+fn certificates_are_verified_as_sslmode_says() {
+    run(
+        "database::hosts::certificates_are_verified",
+        async |scenario| {
+            let mut db = Fixture::start(scenario).await?;
+            let host = [db.database.address];
+            let with_ca = |mode: &str, ca: &str| {
+                let mut fields = at(&host, &format!("sslmode={mode}"));
+                fields["tls_ca"] = json!(ca);
+                fields
+            };
+            let (ca, other_ca) = (Authority::new()?, Authority::new()?);
+            let other_name = [192, 0, 2, 1].into();
+            let (certificate, key) = ca.server(&scenario.dir().join("tls"), other_name)?;
+            let read = |path| std::fs::read_to_string(path).map_err(text);
+            db.database.enable_tls(&read(certificate)?, &read(key)?)?;
+            db.configure(with_ca("verify-ca", ca.pem()))
+                .await?
+                .must_be(204)?;
+            db.issue("app").await?;
+            for (mode, ca) in [
+                ("verify-full", ca.pem()),
+                ("require", ca.pem()),
+                ("verify-ca", other_ca.pem()),
+            ] {
+                expect_error(
+                    db.configure(with_ca(mode, ca)).await?,
+                    "invalid peer certificate",
+                )?;
+            }
+
+            let ca_file = scenario.dir().join("ca.pem");
+            let from_file = with_ca(&format!("verify-ca&sslrootcert={}", ca_file.display()), "");
+            expect_error(db.configure(from_file.clone()).await?, "sslrootcert")?;
+            std::fs::write(&ca_file, ca.pem()).map_err(text)?;
+            db.configure(from_file).await?.must_be(204)?;
+
+            // `openssl req -x509` marks a self-signed certificate as a CA.
+            let self_signed = |name: String| {
+                let mut parameters = CertificateParams::new([name])?;
+                parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+                let key = KeyPair::generate()?;
+                Ok::<_, rcgen::Error>((parameters.self_signed(&key)?.pem(), key.serialize_pem()))
+            };
+            let (certificate, key) = self_signed(host[0].ip().to_string()).map_err(text)?;
+            db.database.enable_tls(&certificate, &key)?;
+            db.configure(with_ca("verify-full", &certificate))
+                .await?
+                .must_be(204)?;
+            let (misnamed, key) = self_signed("db.invalid".to_owned()).map_err(text)?;
+            db.database.enable_tls(&misnamed, &key)?;
+            for (mode, ca) in [("verify-full", &misnamed), ("verify-ca", &certificate)] {
+                expect_error(
+                    db.configure(with_ca(mode, ca)).await?,
+                    "invalid peer certificate",
+                )?;
+            }
+            db.configure(with_ca("verify-ca", &misnamed))
+                .await?
+                .must_be(204)
+                .map(drop)
+        },
+    );
+}
