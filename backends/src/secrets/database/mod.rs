@@ -117,15 +117,12 @@ pub static BACKEND: Backend = Backend {
             rotation::reset,
             "Ends the sessions of a connection; whoever needs one opens it anew.",
         ),
-        Endpoint {
-            fields: static_role::READ_FIELDS,
-            ..Endpoint::new(
-                Verb::List,
-                "static-roles",
-                static_role::list,
-                "Lists the names of all static roles.",
-            )
-        },
+        Endpoint::new(
+            Verb::List,
+            "static-roles",
+            static_role::list,
+            "Lists the names of all static roles.",
+        ),
         Endpoint {
             fields: static_role::READ_FIELDS,
             ..Endpoint::new(

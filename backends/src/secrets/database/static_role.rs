@@ -163,7 +163,6 @@ pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
 }
 
 pub(super) fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
-    unsupported::reject(request, READ_FIELDS)?;
     request.list::<StaticRole>()
 }
 
