@@ -21,6 +21,10 @@ pub const HTTP_PATH_BYTES_MAX: usize = 8 << 10;
 pub const HTTP_QUERY_BYTES_MAX: usize = 8 << 10;
 /// Most parameters in a query: every route knows a handful.
 pub const HTTP_QUERY_PAIRS_MAX: usize = 64;
+/// Maximum number of list and map entries in a gRPC request, the same as for strings in a JSON body.
+pub const GRPC_ENTRIES_MAX: usize = tenure_backends::limits::JSON_STRINGS_MAX;
+/// Maximum size of a gRPC reflection request, which names one file or symbol.
+pub const REFLECTION_REQUEST_BYTES_MAX: usize = 4 << 10;
 /// Most names of a list that is asked for as a whole, as over HTTP. Longer ones are listed in parts.
 pub const LIST_ROWS_MAX: usize = 100_000;
 /// Most bytes of such a list while it is put together. Many callers may list at a time.
@@ -47,8 +51,8 @@ pub const STREAMS_MAX: usize = 1_024;
 pub const STREAMS_PER_TOKEN_MAX: usize = 64;
 /// A keep-alive stream that has renewed nothing for so long may have to give way.
 pub const KEEP_ALIVE_SILENT_MS: u64 = 60_000;
-/// Messages that wait for a slow reader of a stream.
-pub const STREAM_QUEUE_MESSAGES: usize = 8;
+/// Messages that wait for a slow reader of a stream. They count against the client's response budget.
+pub const STREAM_QUEUE_MESSAGES: usize = 2;
 /// A reader that takes nothing for so long has its stream ended.
 pub const STREAM_SEND_MS_MAX: u64 = 10_000;
 /// How often an idle stream looks whether its token still lives: it ends within so long.
@@ -197,6 +201,14 @@ pub const PERIODIC_PAGE_ROWS: usize = 100;
 pub const SEAL_RETRY_MS_MIN: u64 = 250;
 /// Longest wait before it is asked again.
 pub const SEAL_RETRY_MS_MAX: u64 = 15_000;
+/// Interval at which the active node checks whether the provider has a newer key.
+pub const SEAL_KEY_CHECK_MS: u64 = 60_000;
+/// The same interval for the transit seal, where key rotation is routine and requests are free.
+pub const SEAL_TRANSIT_KEY_CHECK_MS: u64 = 10_000;
+/// Interval at which the active node verifies that the provider can decrypt the stored root key.
+pub const SEAL_DECRYPT_CHECK_MS: u64 = 600_000;
+/// Maximum number of characters of a provider's error that are logged and returned.
+pub const SEAL_ERROR_CHARS_MAX: usize = 512;
 /// A node that an operator sealed opens itself again after so long, as Vault's do.
 pub const SEAL_REOPEN_AFTER_MS: u64 = 3_000;
 /// Longest wait for a commit that puts new shares in force, whatever the caller's own deadline.
@@ -250,8 +262,8 @@ pub const AUDIT_UNDO_MS_MAX: u64 = 10_000;
 #[cfg(test)]
 mod tests {
     use tenure_edge::limits::{
-        ANSWERS_BYTES_MAX, ARRIVING_REQUESTS_MAX, CONNECTIONS_MAX, OPEN_CALLS_MAX,
-        REQUEST_BODIES_BYTES_MAX,
+        ARRIVING_REQUESTS_MAX, CONNECTIONS_MAX, OPEN_CALLS_MAX, REQUEST_BODIES_BYTES_MAX,
+        RESPONSE_BYTES_MAX,
     };
     use tenure_places::Bounds;
     use tenure_raft::limits::{PEER_HANDSHAKES_MAX, PEER_STRANGER_CONNECTIONS_MAX};
@@ -274,28 +286,29 @@ mod tests {
     #[test]
     fn the_table_of_bounds_is_true() {
         let table = include_str!("../../docs/limits.md");
-        for (what, all) in [
-            ("connections of a listener", CONNECTIONS_MAX),
-            ("requests whose body isn't there yet", ARRIVING_REQUESTS_MAX),
-            ("requests that are worked on", INFLIGHT_REQUESTS_MAX),
-            ("answers that aren't wholly sent", OPEN_CALLS_MAX),
-            ("bytes of request bodies", REQUEST_BODIES_BYTES_MAX),
-            ("bytes of long answers that aren't read", ANSWERS_BYTES_MAX),
-            ("streams (Watch, KeepAlive)", STREAMS_MAX),
-            ("tokens that watches name", WATCH_TOKENS_ALL_MAX),
-            ("watches of health", HEALTH_WATCHES_MAX),
+        let count = |all| [all, Bounds::shared(all).each].map(grouped);
+        let bytes = |all| [all, Bounds::shared(all).each].map(|n| format!("{} MiB", n >> 20));
+        for (resource, [all, one]) in [
+            ("Connections", count(CONNECTIONS_MAX)),
             (
-                "key shares that wait for a cluster to join",
-                EARLY_SHARES_MAX,
+                "Requests waiting for their body",
+                count(ARRIVING_REQUESTS_MAX),
             ),
-            ("handshakes at the peer port", PEER_HANDSHAKES_MAX),
+            ("Requests in progress", count(INFLIGHT_REQUESTS_MAX)),
+            ("Responses not completely sent", count(OPEN_CALLS_MAX)),
+            ("Request body bytes", bytes(REQUEST_BODIES_BYTES_MAX)),
+            ("Unread response bytes", bytes(RESPONSE_BYTES_MAX)),
+            ("Watch and KeepAlive streams", count(STREAMS_MAX)),
+            ("Tokens named by watches", count(WATCH_TOKENS_ALL_MAX)),
+            ("Health watches", count(HEALTH_WATCHES_MAX)),
+            ("Key shares waiting for a cluster", count(EARLY_SHARES_MAX)),
+            ("Peer port handshakes", count(PEER_HANDSHAKES_MAX)),
             (
-                "strangers' connections to the peer port",
-                PEER_STRANGER_CONNECTIONS_MAX,
+                "Peer port connections of non-members",
+                count(PEER_STRANGER_CONNECTIONS_MAX),
             ),
         ] {
-            let one = grouped(Bounds::shared(all).each);
-            let row = format!("| {what} | {} | {one} |", grouped(all));
+            let row = format!("| {resource} | {all} | {one} |");
             assert!(table.contains(&row), "docs/limits.md has no row {row}");
         }
     }

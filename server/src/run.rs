@@ -285,6 +285,7 @@ async fn run_logged(
         .clone()
         .unwrap_or_else(|| "tenure".to_owned());
     let problems = Arc::new(Problems::new(&metrics));
+    let seal_problems = Arc::clone(&problems);
     let state = State {
         node: node.clone(),
         keys: Arc::clone(&keys),
@@ -384,7 +385,9 @@ async fn run_logged(
     let opener = Arc::clone(&sealer);
     let stopped = stop.clone();
     tasks.spawn(async move {
-        stopped.run_until_cancelled(opener.auto_unseal()).await;
+        stopped
+            .run_until_cancelled(opener.auto_unseal(&seal_problems))
+            .await;
     });
     let joiner = Arc::clone(&sealer);
     let stopped = stop.clone();

@@ -252,7 +252,7 @@ fn the_key_of_the_provider_changes() {
     );
 }
 
-fn log_of(cluster: &mut ServerCluster) -> Outcome<String> {
+pub fn log_of(cluster: &mut ServerCluster) -> Outcome<String> {
     let path = cluster.node_mut(0)?.process()?.stderr().to_owned();
     std::fs::read_to_string(path).map_err(text)
 }

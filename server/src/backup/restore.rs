@@ -8,7 +8,7 @@ use std::{pin::Pin, time::Duration};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use tenure_core::{
-    state::{ExpirationHolds, RestoreMarks, Txn},
+    state::{ExpirationHolds, RestoreMarks, StoredRootKeys, Txn},
     types::UnixMillis,
 };
 use tenure_edge::listen::Applied;
@@ -97,12 +97,15 @@ async fn restore_unrecorded(
         .map_err(Error::from)?;
     let (summary, rows) = take(&mut restore, file, rows, context.deadline).await?;
     let opened = rows.opened_with(&pipeline.state.keys)?;
+    let sealer = &pipeline.instance.sealer;
+    sealer.check_snapshot_seal_type(&rows)?;
     // One from before a rekey can be followed, too: but it would bring the old shares back.
     let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
     let is_ours = (opened.as_ref()).is_some_and(|opened| opened.has_root_of(&current));
     if !is_ours && !options.force {
         return Err(keyring_mismatch().into());
     }
+    let wrapped_key = sealer.wrapped_key_for_snapshot(&rows).await?;
     let verified = restore.verify(|_| {}).await.map_err(Error::from)?;
     if verified.summary != summary {
         return Err(Error::internal("what was staged is not what came").into());
@@ -114,6 +117,10 @@ async fn restore_unrecorded(
     // A watch must not go on as if nothing happened, whatever it has seen until then.
     txn.insert_plain::<RestoreMarks>(&(), &())
         .map_err(Error::from)?;
+    if let Some(wrapped_key) = &wrapped_key {
+        txn.insert_plain::<StoredRootKeys>(&(), wrapped_key)
+            .map_err(Error::from)?;
+    }
     let end = Instant::now() + Duration::from_millis(RESTORE_SWAP_MS_MAX);
     let mut tries = 1;
     let revision = loop {

@@ -1,13 +1,12 @@
-//! A node that a provider opens: at its start, after it was sealed, and again and again while the
-//! provider is away. It also keeps the provider usable, and has the root key sealed anew when the
-//! provider's key has changed.
+//! Auto-unseal: the provider unseals the node at startup and whenever it was sealed, retrying while
+//! the provider is unavailable. The provider's credentials are renewed in the background.
 
 use std::time::Duration;
 
 use tenure_core::{
     barrier::RootKey,
     random,
-    state::{SealConfigs, StoredRootKey, StoredRootKeys, Txn, View, read_plain},
+    state::{StoredRootKey, StoredRootKeys, read_plain},
 };
 use tenure_raft::reads::Consistency;
 use tokio::time::{Instant, sleep};
@@ -15,21 +14,20 @@ use tonic::Code;
 
 use super::{
     CATCH_UP_WAIT, Sealer,
-    provider::{Opened, Provider, ProviderError},
+    provider::{Provider, ProviderError},
 };
 use crate::{
     error::Error,
     limits::{SEAL_REOPEN_AFTER_MS, SEAL_RETRY_MS_MAX, SEAL_RETRY_MS_MIN},
+    problems::Problems,
     random::SystemRandom,
-    state::{StateView, transaction},
+    state::StateView,
 };
 
-/// How often an open node is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Interval at which the node's seal and leadership state is polled.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often a node without a cluster is looked at.
 const JOINED_EVERY: Duration = Duration::from_millis(50);
-/// How long the commit of a stored root key may take.
-const COMMIT_WAIT: Duration = Duration::from_secs(10);
 
 /// What a provider's failure is to a caller.
 pub fn provider_failed(error: ProviderError) -> Error {
@@ -40,7 +38,10 @@ pub fn provider_failed(error: ProviderError) -> Error {
 ///
 /// # Errors
 /// Another kind of provider sealed it, or this one doesn't open it.
-pub async fn open_stored(provider: &dyn Provider, stored: &StoredRootKey) -> Result<Opened, Error> {
+pub async fn open_stored(
+    provider: &dyn Provider,
+    stored: &StoredRootKey,
+) -> Result<RootKey, Error> {
     if stored.provider == provider.kind() {
         return provider.open(stored).await.map_err(provider_failed);
     }
@@ -55,7 +56,7 @@ pub async fn open_stored(provider: &dyn Provider, stored: &StoredRootKey) -> Res
 pub async fn seal_checked(provider: &dyn Provider, root: &RootKey) -> Result<StoredRootKey, Error> {
     let stored = provider.seal(root).await.map_err(provider_failed)?;
     let opened = open_stored(provider, &stored).await?;
-    if opened.root == *root {
+    if opened == *root {
         return Ok(stored);
     }
     let message = "the provider opens another key than the one that it sealed";
@@ -68,11 +69,17 @@ fn other_provider(of_cluster: &str, of_node: &str) -> String {
     )
 }
 
-/// Waits that double, each cut at random: nodes that start together don't ask together.
-struct Waits(u64);
+/// Exponential backoff with jitter, so that nodes that start together do not retry together.
+pub(super) struct Backoff(u64);
 
-impl Waits {
-    fn next(&mut self) -> Duration {
+impl Default for Backoff {
+    fn default() -> Self {
+        Self(SEAL_RETRY_MS_MIN)
+    }
+}
+
+impl Backoff {
+    pub(super) fn next(&mut self) -> Duration {
         let ms = self.0;
         self.0 = (ms * 2).min(SEAL_RETRY_MS_MAX);
         let spread = u64::from(u16::from_be_bytes(random::array(&mut SystemRandom)));
@@ -113,57 +120,57 @@ impl Sealer {
         Ok(read_plain::<StoredRootKeys>(&state, &())?)
     }
 
-    /// Opens this node whenever it is sealed, for the life of the process. Without a provider
-    /// there is nothing to do.
-    pub async fn auto_unseal(&self) {
-        let Some(provider) = &self.provider else {
+    /// Unseals this node whenever it is sealed, renews the provider's credentials and rewraps the
+    /// root key, for the life of the process. Returns at once if there is no provider.
+    pub async fn auto_unseal(&self, problems: &Problems) {
+        let Some(provider) = self.provider.as_deref() else {
             return;
         };
-        let mut waits = Waits(SEAL_RETRY_MS_MIN);
-        let mut keep_at = Instant::now();
-        let mut was_open = false;
-        let mut outdated = false;
+        tokio::join!(
+            self.unseal_when_sealed(provider),
+            self.rewrap_periodically(provider, problems),
+            renew_credentials(provider),
+        );
+    }
+
+    async fn unseal_when_sealed(&self, provider: &dyn Provider) {
+        let mut backoff = Backoff::default();
+        let mut was_unsealed = false;
         loop {
             if !self.keys.is_sealed() {
-                was_open = true;
-                waits = Waits(SEAL_RETRY_MS_MIN);
-                if outdated && self.node.is_active() {
-                    outdated = self.seal_anew(provider.as_ref()).await.is_err();
-                }
-                if Instant::now() >= keep_at {
-                    keep_at = Instant::now() + keep(provider.as_ref(), &mut waits).await;
-                }
-                sleep(LOOK_EVERY).await;
+                was_unsealed = true;
+                backoff = Backoff::default();
+                sleep(POLL_INTERVAL).await;
                 continue;
             }
-            if std::mem::take(&mut was_open) {
+            if std::mem::take(&mut was_unsealed) {
                 tracing::info!("this node was sealed: its provider opens it again soon");
                 sleep(Duration::from_millis(SEAL_REOPEN_AFTER_MS)).await;
             }
-            match self.open_by(provider.as_ref()).await {
-                Ok(Some(is_outdated)) => outdated = is_outdated,
-                Ok(None) => sleep(JOINED_EVERY).await,
+            match self.open_by(provider).await {
+                Ok(true) => {}
+                Ok(false) => sleep(JOINED_EVERY).await,
                 Err(error) => {
                     tracing::warn!(reason = error.reason, "{}", error.message);
-                    sleep(waits.next()).await;
+                    sleep(backoff.next()).await;
                 }
             }
         }
     }
 
-    /// `None`: there is no cluster yet. Else whether what is stored is to be sealed anew.
-    async fn open_by(&self, provider: &dyn Provider) -> Result<Option<bool>, Error> {
+    /// Unseals the node. Returns `false` if it does not belong to a cluster yet.
+    async fn open_by(&self, provider: &dyn Provider) -> Result<bool, Error> {
         // Init opens and closes the store in between.
         let _one_at_a_time = self.attempt.lock().await;
         if !self.node.is_initialized() {
-            return Ok(None);
+            return Ok(false);
         }
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let _ = self.node.read(Consistency::Quorum, deadline).await;
         let Some(stored) = self.stored()? else {
             // Not replicated yet, or never to be.
             return match self.config()? {
-                None => Ok(None),
+                None => Ok(false),
                 Some(_) => Err(Error::new(
                     Code::FailedPrecondition,
                     "OTHER_SEAL",
@@ -171,64 +178,87 @@ impl Sealer {
                 )),
             };
         };
-        let opened = open_stored(provider, &stored).await?;
-        self.open_with(&opened.root).await?;
-        Ok(Some(opened.outdated))
-    }
-
-    /// The active node's part when the provider's key has changed: the root key is sealed by the
-    /// new one.
-    async fn seal_anew(&self, provider: &dyn Provider) -> Result<(), Error> {
-        let Some(stored) = self.stored()? else {
-            return Ok(());
-        };
-        let opened = open_stored(provider, &stored).await?;
-        if !opened.outdated {
-            return Ok(());
-        }
-        let anew = seal_checked(provider, &opened.root).await?;
-        let keys = self.keys.get().ok_or_else(Error::sealed)?;
-        let mut txn = Txn::default();
-        let reads = {
-            let state = StateView(self.node.view()?);
-            let view = View::new(&state, &keys.barrier);
-            view.note::<SealConfigs>(&());
-            let current = view.get::<StoredRootKeys>(&())?;
-            if current.is_none_or(|row| row.value != stored) {
-                return Err(Error::new(Code::Aborted, "CONFLICT", "somebody was faster"));
-            }
-            txn.insert_plain::<StoredRootKeys>(&(), &anew)?;
-            view.into_reads()
-        };
-        let deadline = Instant::now() + COMMIT_WAIT;
-        let txn = transaction(reads, txn, &keys.barrier)?;
-        self.node.submit(txn, deadline).await?;
-        tracing::info!(
-            key_id = anew.key_id,
-            "the root key was sealed anew by its provider"
-        );
-        Ok(())
+        let root = open_stored(provider, &stored).await?;
+        self.open_with(&root).await?;
+        Ok(true)
     }
 }
 
-/// Keeps the provider usable, and says when that is due again.
-async fn keep(provider: &dyn Provider, waits: &mut Waits) -> Duration {
-    match provider.keep().await {
-        Ok(again) => again,
-        Err(error) => {
-            tracing::warn!(%error, "the provider's token was not renewed");
-            waits.next().max(LOOK_EVERY)
-        }
+/// Renews the provider's credentials, also while the node is sealed: it needs them to unseal.
+async fn renew_credentials(provider: &dyn Provider) {
+    let mut backoff = Backoff::default();
+    loop {
+        let delay = match provider.keep().await {
+            Ok(delay) => {
+                backoff = Backoff::default();
+                delay
+            }
+            Err(error) => {
+                tracing::warn!(%error, "failed to renew the seal token; retrying");
+                backoff.next()
+            }
+        };
+        sleep(delay).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use super::*;
+
+    /// Fails every renewal and counts the attempts.
+    #[derive(Default)]
+    struct Unreachable(AtomicUsize);
+
+    #[tonic::async_trait]
+    impl Provider for Unreachable {
+        fn kind(&self) -> &'static str {
+            "unreachable"
+        }
+
+        async fn seal(&self, _: &RootKey) -> Result<StoredRootKey, ProviderError> {
+            unreachable!()
+        }
+
+        async fn open(&self, _: &StoredRootKey) -> Result<RootKey, ProviderError> {
+            unreachable!()
+        }
+
+        async fn is_outdated(&self, _: &StoredRootKey) -> Result<bool, ProviderError> {
+            unreachable!()
+        }
+
+        async fn keep(&self) -> Result<Duration, ProviderError> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Err(ProviderError {
+                kind: self.kind(),
+                problem: "connection refused".to_owned(),
+            })
+        }
+    }
+
+    #[tokio::test]
+    async fn failed_renewals_back_off() {
+        let provider = Unreachable::default();
+        let started = Instant::now();
+        tokio::select! {
+            () = renew_credentials(&provider) => {}
+            () = async {
+                while provider.0.load(Ordering::Relaxed) < 5 {
+                    sleep(JOINED_EVERY).await;
+                }
+            } => {}
+        }
+        // Four delays that double, each at least half of its nominal length.
+        let shortest = Duration::from_millis(SEAL_RETRY_MS_MIN * (1 + 2 + 4 + 8) / 2);
+        assert!(started.elapsed() >= shortest);
+    }
 
     #[test]
     fn waits_double_up_to_a_bound_and_are_spread() {
-        let mut waits = Waits(SEAL_RETRY_MS_MIN);
+        let mut waits = Backoff::default();
         for round in 0..20 {
             let whole = (SEAL_RETRY_MS_MIN << round.min(16)).min(SEAL_RETRY_MS_MAX);
             let wait = waits.next().as_millis() as u64;

@@ -351,7 +351,7 @@ impl ChallengeSolver for ProviderSolver {
         let stored = stored.ok_or(JoinError::WrongQuorum)?;
         let opened = open_stored(self.provider.as_ref(), &stored).await;
         let opened = opened.map_err(|error| JoinError::Provider(error.message))?;
-        let join = JoinKey::derive(&opened.root).map_err(|_| JoinError::WrongQuorum)?;
+        let join = JoinKey::derive(&opened).map_err(|_| JoinError::WrongQuorum)?;
         let answer = solve(&join, public_key, &challenge)?;
         *self.join.lock().unwrap_or_else(PoisonError::into_inner) = Some(join);
         Ok(answer)
@@ -369,7 +369,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
     use super::*;
-    use crate::seal::provider::{Opened, ProviderError};
+    use crate::seal::provider::ProviderError;
 
     /// Takes a second to answer, and counts the questions.
     #[derive(Default)]
@@ -400,8 +400,12 @@ mod tests {
             })
         }
 
-        async fn open(&self, _stored: &StoredRootKey) -> Result<Opened, ProviderError> {
+        async fn open(&self, _stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
             unreachable!("the gate opens nothing")
+        }
+
+        async fn is_outdated(&self, _stored: &StoredRootKey) -> Result<bool, ProviderError> {
+            unreachable!("the gate rewraps nothing")
         }
 
         async fn keep(&self) -> Result<Duration, ProviderError> {

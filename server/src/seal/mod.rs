@@ -14,8 +14,10 @@ mod join;
 mod open;
 mod pgp;
 mod provider;
+mod rewrap;
 pub mod rotation;
 mod share_rate;
+mod snapshot;
 mod unseal;
 
 use std::{

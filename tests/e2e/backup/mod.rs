@@ -4,6 +4,7 @@
 mod broken;
 mod exact;
 mod held;
+mod seals;
 mod ways;
 
 use std::collections::BTreeMap;
@@ -86,7 +87,7 @@ async fn keep(client: &Client, path: &str, value: &str) -> Outcome<()> {
 }
 
 /// Makes a mount and writes so many secrets of 256 KiB to it.
-async fn fill(client: &Client, count: usize) -> Outcome<()> {
+pub async fn fill(client: &Client, count: usize) -> Outcome<()> {
     let request = MountRequest {
         path: "large".to_owned(),
         r#type: "kv".to_owned(),

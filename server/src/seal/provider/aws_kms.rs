@@ -11,7 +11,7 @@ use tenure_backends::{
 use tenure_core::{barrier::RootKey, state::StoredRootKey};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use super::{Opened, Provider, ProviderError};
+use super::{PROBE, Provider, ProviderError};
 use crate::{
     config::AwsKmsSeal,
     effects::{
@@ -28,8 +28,6 @@ const REGION: &str = "us-east-1";
 const KEEP_EVERY: Duration = Duration::from_secs(3600);
 /// Room for a question: one that holds the root key must not be moved while it grows.
 const QUESTION_BYTES: usize = 4 * 1_024;
-/// What is sealed to learn which key is configured now. It is no secret.
-const PROBE: &[u8] = b"tenure";
 
 /// The provider.
 pub struct AwsKms {
@@ -75,10 +73,7 @@ struct Refused {
 }
 
 fn failed(problem: impl std::fmt::Display) -> ProviderError {
-    ProviderError {
-        kind: KIND,
-        problem: problem.to_string(),
-    }
+    ProviderError::new(KIND, problem)
 }
 
 fn url_of_environment() -> Option<String> {
@@ -104,20 +99,6 @@ impl AwsKms {
             plaintext: STANDARD.encode(plaintext),
         };
         self.ask("Encrypt", &question).await
-    }
-
-    /// Whether another key is configured now than this one, or an alias was moved to another one.
-    async fn is_outdated(&self, key_id: &str) -> bool {
-        match self.encrypt(PROBE).await {
-            Ok(now) => now.key_id != key_id,
-            Err(error) => {
-                tracing::warn!(
-                    problem = error.problem,
-                    "the key of kms_key_id can't be used: the root key stays sealed by the one of before"
-                );
-                false
-            }
-        }
     }
 
     async fn keys(&self) -> Result<AwsKeys, String> {
@@ -196,7 +177,7 @@ impl Provider for AwsKms {
         })
     }
 
-    async fn open(&self, stored: &StoredRootKey) -> Result<Opened, ProviderError> {
+    async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
         let question = Decrypt {
             key_id: &stored.key_id,
             ciphertext_blob: STANDARD.encode(&stored.sealed),
@@ -204,11 +185,12 @@ impl Provider for AwsKms {
         let answer: Decrypted = self.ask("Decrypt", &question).await?;
         let bytes = STANDARD.decode(&answer.plaintext).map(Zeroizing::new);
         let bytes = bytes.map_err(|_| failed("the plaintext is not base64"))?;
-        let root = RootKey::from_slice(&bytes);
-        Ok(Opened {
-            root: root.ok_or_else(|| failed("what was decrypted is no root key"))?,
-            outdated: self.is_outdated(&stored.key_id).await,
-        })
+        RootKey::from_slice(&bytes).ok_or_else(|| failed("the plaintext is not a root key"))
+    }
+
+    /// Detects a changed `kms_key_id` and an alias that points to another key.
+    async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
+        Ok(self.encrypt(PROBE).await?.key_id != stored.key_id)
     }
 
     async fn keep(&self) -> Result<Duration, ProviderError> {
@@ -258,8 +240,8 @@ mod tests {
         assert_eq!(stored.key_id, "arn:first");
         let after = provider(service(of_second).await.0);
         let opened = after.open(&stored).await.unwrap();
-        assert!(opened.root.expose() == root.expose() && opened.outdated);
+        assert!(opened == root && after.is_outdated(&stored).await.unwrap());
         let stored = after.seal(&root).await.unwrap();
-        assert!(!after.is_outdated(&stored.key_id).await);
+        assert!(!after.is_outdated(&stored).await.unwrap());
     }
 }

@@ -7,6 +7,7 @@ use http::{HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::Full;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject};
+use serde::Deserialize;
 use tokio::net::lookup_host;
 use zeroize::Zeroizing;
 
@@ -31,21 +32,42 @@ pub enum HttpError {
     /// The token can't be read, or can't be sent.
     #[error("token: {0}")]
     Token(String),
-    /// The server said no.
-    #[error("the server answered {0}")]
-    Status(StatusCode),
+    /// The server rejected the request. The string holds the `errors` of its response.
+    #[error("the server responded {0}: {1}")]
+    Status(StatusCode, String),
 }
 
-/// Posts `body` to `/v1/<path>`, and gives the body of a good answer.
+/// The body of an error response.
+#[derive(Deserialize)]
+struct ErrorResponse {
+    errors: Vec<String>,
+}
+
+/// Returns the `errors` of a response, without any `secrets` that the server echoed.
+fn errors_in(body: &[u8], secrets: [&str; 2]) -> String {
+    let errors = serde_json::from_slice(body).map(|body: ErrorResponse| body.errors.join("; "));
+    let Some(errors) = errors.ok().filter(|errors| !errors.is_empty()) else {
+        return "no error message".to_owned();
+    };
+    let secrets = secrets.into_iter().filter(|secret| !secret.is_empty());
+    secrets.fold(errors, |errors, secret| {
+        errors.replace(secret, "[redacted]")
+    })
+}
+
+/// Posts `body` to `/v1/<path>` and returns the body of a successful response. `secret` is a part
+/// of `body` that must not appear in an error.
 pub async fn post(
     to: &TransitSeal,
     path: &str,
     body: Zeroizing<Vec<u8>>,
+    secret: &str,
 ) -> Result<Zeroizing<Vec<u8>>, HttpError> {
     let at = to.address.host_port();
     let name = format!("{}:{}", at.host(), at.port());
     let host = at.host().trim_start_matches('[').trim_end_matches(']');
-    let request = request(to, path, &name, body)?;
+    let token = to.token.text().map_err(HttpError::Token)?;
+    let request = request(to, path, &name, token.expose(), body)?;
     let tls = match to.address.is_tls() {
         false => None,
         true => {
@@ -67,7 +89,10 @@ pub async fn post(
     let (status, body) = exchange(target, request, SEAL_ANSWER_BYTES_MAX, wait).await?;
     match status.is_success() {
         true => Ok(body),
-        false => Err(HttpError::Status(status)),
+        false => Err(HttpError::Status(
+            status,
+            errors_in(&body, [token.expose(), secret]),
+        )),
     }
 }
 
@@ -75,10 +100,10 @@ fn request(
     to: &TransitSeal,
     path: &str,
     host: &str,
+    token: &str,
     body: Zeroizing<Vec<u8>>,
 ) -> Result<Request<Full<Bytes>>, HttpError> {
-    let token = to.token.text().map_err(HttpError::Token)?;
-    let token = Zeroizing::new(token.expose().as_bytes().to_vec());
+    let token = Zeroizing::new(token.as_bytes().to_vec());
     let mut token = HeaderValue::from_maybe_shared(Bytes::from_owner(token))
         .map_err(|_| HttpError::Token("it holds characters that no token has".to_owned()))?;
     token.set_sensitive(true);
@@ -126,4 +151,23 @@ fn tls(to: &TransitSeal) -> Result<ClientConfig, String> {
 fn certificates(name: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
     found.map_err(|error| format!("{name}: {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::ProviderError, *};
+    use crate::limits::SEAL_ERROR_CHARS_MAX;
+
+    #[test]
+    fn errors_are_quoted_on_one_line_without_secrets() {
+        let body = br#"{"errors":["bad token hvs.abc","1 error:\n\t* cm9vdA== \u001bis invalid"]}"#;
+        let error = ProviderError::new("transit", errors_in(body, ["hvs.abc", "cm9vdA=="]));
+        assert_eq!(
+            error.problem,
+            "bad token [redacted]; 1 error: * [redacted] is invalid"
+        );
+        assert_eq!(errors_in(b"<html>", ["hvs.abc", ""]), "no error message");
+        let long = ProviderError::new("transit", "x".repeat(1 << 20));
+        assert_eq!(long.problem.len(), SEAL_ERROR_CHARS_MAX);
+    }
 }

@@ -12,7 +12,13 @@ use std::{sync::Arc, time::Duration};
 use tenure_core::{barrier::RootKey, state::StoredRootKey};
 
 use self::{aws_kms::AwsKms, static_key::StaticKey, transit::Transit};
-use crate::config::SealStanza;
+use crate::{
+    config::SealStanza,
+    limits::{SEAL_ERROR_CHARS_MAX, SEAL_KEY_CHECK_MS},
+};
+
+/// Plaintext that is encrypted to find out which key the provider uses now. It is not secret.
+const PROBE: &[u8] = b"tenure";
 
 /// Why a provider didn't do it. The text never holds a secret.
 #[derive(Debug, thiserror::Error)]
@@ -24,12 +30,17 @@ pub struct ProviderError {
     pub problem: String,
 }
 
-/// A root key that a provider opened.
-pub struct Opened {
-    /// The root key.
-    pub root: RootKey,
-    /// Whether it was sealed by a key of before, and is to be sealed anew.
-    pub outdated: bool,
+impl ProviderError {
+    /// Creates an error. `problem` may quote a remote server, so it is cut to one bounded line.
+    fn new(kind: &'static str, problem: impl std::fmt::Display) -> Self {
+        let problem = problem.to_string();
+        let problem = problem.split_whitespace().collect::<Vec<_>>().join(" ");
+        let printable = problem.chars().filter(|c| !c.is_control());
+        Self {
+            kind,
+            problem: printable.take(SEAL_ERROR_CHARS_MAX).collect(),
+        }
+    }
 }
 
 /// Seals the root key and opens it again.
@@ -48,7 +59,19 @@ pub trait Provider: Send + Sync {
     ///
     /// # Errors
     /// It can't be reached, refuses, or didn't seal this.
-    async fn open(&self, stored: &StoredRootKey) -> Result<Opened, ProviderError>;
+    async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError>;
+
+    /// Returns whether the provider now encrypts with a newer key than the one that wrapped
+    /// `stored`. This works even if the old key can no longer decrypt.
+    ///
+    /// # Errors
+    /// The provider is unreachable or rejects the request.
+    async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError>;
+
+    /// Returns the interval between calls to [`Provider::is_outdated`].
+    fn check_interval(&self) -> Duration {
+        Duration::from_millis(SEAL_KEY_CHECK_MS)
+    }
 
     /// Does what keeps it usable, and says when that is due again.
     ///
@@ -61,7 +84,7 @@ pub trait Provider: Send + Sync {
 pub fn provider_of(stanza: &SealStanza) -> Arc<dyn Provider> {
     match stanza {
         SealStanza::Static(config) => Arc::new(StaticKey(config.clone())),
-        SealStanza::Transit(config) => Arc::new(Transit(config.clone())),
+        SealStanza::Transit(config) => Arc::new(Transit::new(config.clone())),
         SealStanza::AwsKms(config) => Arc::new(AwsKms::new(config.clone())),
     }
 }

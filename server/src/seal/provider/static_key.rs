@@ -9,7 +9,7 @@ use tenure_core::{
     state::StoredRootKey,
 };
 
-use super::{Opened, Provider, ProviderError};
+use super::{Provider, ProviderError};
 use crate::{
     config::{KeySource, StaticSeal},
     random::SystemRandom,
@@ -23,10 +23,7 @@ const KEEP_EVERY: Duration = Duration::from_secs(3600);
 pub struct StaticKey(pub StaticSeal);
 
 fn failed(problem: impl std::fmt::Display) -> ProviderError {
-    ProviderError {
-        kind: KIND,
-        problem: problem.to_string(),
-    }
+    ProviderError::new(KIND, problem)
 }
 
 #[tonic::async_trait]
@@ -44,16 +41,20 @@ impl Provider for StaticKey {
         })
     }
 
-    async fn open(&self, stored: &StoredRootKey) -> Result<Opened, ProviderError> {
-        let (source, outdated) = self.source_of(&stored.key_id)?;
-        let key = source.key().map_err(failed)?;
-        let root = open_stored(&key, &stored.sealed).map_err(|_| {
+    async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
+        let key = self.source_of(&stored.key_id)?.key().map_err(failed)?;
+        open_stored(&key, &stored.sealed).map_err(|_| {
             failed(format!(
                 "the key {:?} is not the one that sealed the root key",
                 stored.key_id
             ))
-        })?;
-        Ok(Opened { root, outdated })
+        })
+    }
+
+    async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
+        // An unknown key ID is an error: a node with a newer configuration may have written it.
+        self.source_of(&stored.key_id)?;
+        Ok(stored.key_id != self.0.current_key_id)
     }
 
     async fn keep(&self) -> Result<Duration, ProviderError> {
@@ -62,12 +63,12 @@ impl Provider for StaticKey {
 }
 
 impl StaticKey {
-    fn source_of(&self, key_id: &str) -> Result<(&KeySource, bool), ProviderError> {
+    fn source_of(&self, key_id: &str) -> Result<&KeySource, ProviderError> {
         if self.0.current_key_id == key_id {
-            return Ok((&self.0.current_key, false));
+            return Ok(&self.0.current_key);
         }
         match &self.0.previous {
-            Some((previous_id, previous)) if previous_id == key_id => Ok((previous, true)),
+            Some((previous_id, previous)) if previous_id == key_id => Ok(previous),
             _ => Err(failed(format!(
                 "the root key is sealed by the key {key_id:?}, which is neither current_key_id nor \
                  previous_key_id"

@@ -1,25 +1,40 @@
 //! `seal "transit"`: the transit engine of another server (Vault, OpenBao) seals the root key. Its
 //! token is renewed while this process runs; it is never logged.
 
-use std::time::Duration;
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
+use ::http::StatusCode;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tenure_core::{barrier::RootKey, state::StoredRootKey};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-use super::{Opened, Provider, ProviderError, http};
-use crate::config::TransitSeal;
+use super::{
+    PROBE, Provider, ProviderError,
+    http::{self, HttpError},
+};
+use crate::{config::TransitSeal, limits::SEAL_TRANSIT_KEY_CHECK_MS};
 
 const KIND: &str = "transit";
 /// A token is renewed at half of its lifetime, within these bounds.
-const RENEW_AFTER_MIN: Duration = Duration::from_secs(30);
+const RENEW_AFTER_MIN: Duration = Duration::from_secs(1);
 const RENEW_AFTER_MAX: Duration = Duration::from_secs(3600);
+/// Interval at which a token that is not renewable is re-read, in case it was replaced.
+const REREAD_TOKEN_AFTER: Duration = Duration::from_secs(5);
 /// Room for a question: one that holds the root key must not be moved while it grows.
 const QUESTION_BYTES: usize = 4 * 1_024;
 
 /// The provider.
-pub struct Transit(pub TransitSeal);
+pub struct Transit {
+    config: TransitSeal,
+    /// Hash of the last token that turned out not to be renewable.
+    not_renewable: Mutex<Option<u64>>,
+    hasher: RandomState,
+}
 
 #[derive(Serialize, Zeroize, ZeroizeOnDrop)]
 struct Encrypt {
@@ -46,9 +61,6 @@ struct Plaintext {
     plaintext: String,
 }
 
-#[derive(Serialize)]
-struct Renew {}
-
 #[derive(Deserialize)]
 struct Renewed {
     auth: Auth,
@@ -59,29 +71,92 @@ struct Auth {
     lease_duration: u64,
 }
 
+#[derive(Deserialize)]
+struct Lookup {
+    data: TokenInfo,
+}
+
+#[derive(Deserialize)]
+struct TokenInfo {
+    /// Absent for tokens that never expire.
+    #[serde(default)]
+    renewable: bool,
+}
+
 fn failed(problem: impl std::fmt::Display) -> ProviderError {
-    ProviderError {
-        kind: KIND,
-        problem: problem.to_string(),
-    }
+    ProviderError::new(KIND, problem)
+}
+
+/// Returns N from a ciphertext of the form `vault:vN:…`.
+fn key_version(ciphertext: &[u8]) -> Result<u64, ProviderError> {
+    let version = || {
+        let mut parts = std::str::from_utf8(ciphertext).ok()?.splitn(3, ':');
+        let version = parts.nth(1)?.strip_prefix('v')?.parse().ok()?;
+        parts.next().map(|_| version)
+    };
+    version().ok_or_else(|| failed("the ciphertext does not name a key version"))
+}
+
+fn parse<T: DeserializeOwned>(response: &[u8]) -> Result<T, ProviderError> {
+    // The parser's error could quote the response.
+    serde_json::from_slice(response).map_err(|_| failed("failed to parse the response"))
 }
 
 impl Transit {
-    async fn ask<Q: Serialize, A: for<'a> Deserialize<'a>>(
-        &self,
-        path: &str,
-        question: &Q,
-    ) -> Result<A, ProviderError> {
-        let mut body = Zeroizing::new(Vec::with_capacity(QUESTION_BYTES));
-        serde_json::to_writer(&mut *body, question).map_err(failed)?;
-        let answer = http::post(&self.0, path, body).await.map_err(failed)?;
-        // What the parser says may quote the answer.
-        serde_json::from_slice(&answer).map_err(|_| failed("the answer is not understood"))
+    /// Creates the provider for a `seal "transit"` stanza.
+    pub fn new(config: TransitSeal) -> Self {
+        Self {
+            config,
+            not_renewable: Mutex::default(),
+            hasher: RandomState::new(),
+        }
     }
 
-    fn path(&self, operation: &str) -> String {
-        let (mount, key) = (&self.0.mount_path, &self.0.key_name);
-        format!("{mount}/{operation}/{key}")
+    /// Calls `encrypt` or `decrypt`. `secret` is removed from any error that the server returns.
+    async fn call<T: DeserializeOwned>(
+        &self,
+        operation: &str,
+        request: &impl Serialize,
+        secret: &str,
+    ) -> Result<T, ProviderError> {
+        let (mount, key) = (&self.config.mount_path, &self.config.key_name);
+        let path = format!("{mount}/{operation}/{key}");
+        let mut body = Zeroizing::new(Vec::with_capacity(QUESTION_BYTES));
+        serde_json::to_writer(&mut *body, request).map_err(failed)?;
+        let response = http::post(&self.config, &path, body, secret).await;
+        parse(&response.map_err(|error| failed(format!("{path}: {error}")))?)
+    }
+
+    async fn encrypt(&self, plaintext: &[u8]) -> Result<Vec<u8>, ProviderError> {
+        let request = Encrypt {
+            plaintext: STANDARD.encode(plaintext),
+        };
+        let response: Encrypted = self.call("encrypt", &request, &request.plaintext).await?;
+        Ok(response.data.ciphertext.into_bytes())
+    }
+
+    async fn call_token(&self, operation: &str) -> Result<Zeroizing<Vec<u8>>, HttpError> {
+        let path = format!("auth/token/{operation}");
+        http::post(&self.config, &path, Zeroizing::new(b"{}".to_vec()), "").await
+    }
+
+    /// Renews the token and returns its new TTL, or `None` if the token is not renewable.
+    async fn renew(&self) -> Result<Option<Duration>, ProviderError> {
+        let error = match self.call_token("renew-self").await {
+            Ok(response) => {
+                let seconds = parse::<Renewed>(&response)?.auth.lease_duration;
+                return Ok(Some(Duration::from_secs(seconds)));
+            }
+            Err(error) => error,
+        };
+        // Servers also report transient failures as 400, so look the token up to be sure.
+        if matches!(error, HttpError::Status(StatusCode::BAD_REQUEST, _))
+            && let Ok(response) = self.call_token("lookup-self").await
+            && !parse::<Lookup>(&response)?.data.renewable
+        {
+            return Ok(None);
+        }
+        Err(failed(error))
     }
 }
 
@@ -92,39 +167,73 @@ impl Provider for Transit {
     }
 
     async fn seal(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError> {
-        let question = Encrypt {
-            plaintext: STANDARD.encode(root.expose()),
-        };
-        let answer: Encrypted = self.ask(&self.path("encrypt"), &question).await?;
+        let sealed = self.encrypt(root.expose()).await?;
+        // Only for the log: the ciphertext itself selects the key version.
+        let key_id = key_version(&sealed).map(|version| format!("v{version}"));
         Ok(StoredRootKey {
             provider: KIND.to_owned(),
-            key_id: String::new(),
-            sealed: answer.data.ciphertext.into_bytes(),
+            key_id: key_id.unwrap_or_default(),
+            sealed,
         })
     }
 
-    async fn open(&self, stored: &StoredRootKey) -> Result<Opened, ProviderError> {
+    async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
         let ciphertext = String::from_utf8(stored.sealed.clone())
-            .map_err(|_| failed("the stored root key is no ciphertext of transit"))?;
-        let answer: Decrypted = self
-            .ask(&self.path("decrypt"), &Ciphertext { ciphertext })
-            .await?;
-        let bytes = STANDARD.decode(&answer.data.plaintext).map(Zeroizing::new);
+            .map_err(|_| failed("the stored root key is not a transit ciphertext"))?;
+        let response: Decrypted = self.call("decrypt", &Ciphertext { ciphertext }, "").await?;
+        let bytes = STANDARD
+            .decode(&response.data.plaintext)
+            .map(Zeroizing::new);
         let bytes = bytes.map_err(|_| failed("the plaintext is not base64"))?;
-        let root = RootKey::from_slice(&bytes);
-        let root = root.ok_or_else(|| failed("what was decrypted is no root key"))?;
-        Ok(Opened {
-            root,
-            outdated: false,
-        })
+        RootKey::from_slice(&bytes).ok_or_else(|| failed("the plaintext is not a root key"))
+    }
+
+    /// Encrypts a probe, which needs no permission beyond those that unsealing needs.
+    async fn is_outdated(&self, stored: &StoredRootKey) -> Result<bool, ProviderError> {
+        Ok(key_version(&self.encrypt(PROBE).await?)? > key_version(&stored.sealed)?)
+    }
+
+    fn check_interval(&self) -> Duration {
+        Duration::from_millis(SEAL_TRANSIT_KEY_CHECK_MS)
     }
 
     async fn keep(&self) -> Result<Duration, ProviderError> {
-        if self.0.disable_renewal {
+        if self.config.disable_renewal {
             return Ok(RENEW_AFTER_MAX);
         }
-        let answer: Renewed = self.ask("auth/token/renew-self", &Renew {}).await?;
-        let half = Duration::from_secs(answer.auth.lease_duration / 2);
-        Ok(half.clamp(RENEW_AFTER_MIN, RENEW_AFTER_MAX))
+        let token = self.config.token.text().map_err(failed)?;
+        let token = self.hasher.hash_one(token.expose());
+        let not_renewable = || {
+            self.not_renewable
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
+        if *not_renewable() == Some(token) {
+            return Ok(REREAD_TOKEN_AFTER);
+        }
+        match self.renew().await? {
+            Some(ttl) => Ok((ttl / 2).clamp(RENEW_AFTER_MIN, RENEW_AFTER_MAX)),
+            None => {
+                *not_renewable() = Some(token);
+                tracing::warn!(
+                    "the transit seal token is not renewable; replace it before it expires"
+                );
+                Ok(REREAD_TOKEN_AFTER)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_versions_are_parsed_as_numbers() {
+        assert_eq!(key_version(b"vault:v9:YQ==").unwrap(), 9);
+        assert_eq!(key_version(b"vault:v10:YQ==").unwrap(), 10);
+        for invalid in ["", "vault", "vault:v1", "vault:1:YQ==", "vault:vx:YQ=="] {
+            assert!(key_version(invalid.as_bytes()).is_err(), "{invalid}");
+        }
     }
 }

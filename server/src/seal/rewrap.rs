@@ -1,0 +1,148 @@
+//! Keeps the stored root key wrapped by the provider's current key, so that operators can retire
+//! older key versions while the cluster runs. Only the active node does this.
+//!
+//! The root key comes from behind the barrier, not from the old ciphertext. Rewrapping therefore
+//! also repairs a cluster whose old key version was retired too early, if one node is unsealed.
+
+use std::time::Duration;
+
+use tenure_core::{
+    barrier::RootKey,
+    state::{RootKeys, StoredRootKey, StoredRootKeys, Txn, View},
+};
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use super::{
+    Sealer,
+    auto_unseal::{Backoff, POLL_INTERVAL, open_stored, provider_failed, seal_checked},
+    provider::Provider,
+};
+use crate::{
+    error::Error,
+    limits::SEAL_DECRYPT_CHECK_MS,
+    problems::Problems,
+    state::{StateView, transaction},
+};
+
+/// Problem kind: the stored root key could not be checked or rewrapped.
+const PROBLEM: &str = "seal_check_failed";
+/// Consecutive failures after which the problem is reported.
+const FAILURES_BEFORE_PROBLEM: u32 = 3;
+/// Deadline for committing a rewrapped root key.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Sealer {
+    /// Checks the stored root key when this node becomes active, and periodically after that.
+    /// Never returns.
+    pub(super) async fn rewrap_periodically(&self, provider: &dyn Provider, problems: &Problems) {
+        let is_active = || self.node.is_active() && !self.keys.is_sealed();
+        loop {
+            let (mut backoff, mut failures) = (Backoff::default(), 0_u32);
+            let (mut check_at, mut decrypt_at) = (Instant::now(), Instant::now());
+            while is_active() {
+                if Instant::now() < check_at {
+                    sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+                let decrypt = Instant::now() >= decrypt_at;
+                let delay = match self.check_stored_key(provider, decrypt).await {
+                    Ok(()) => {
+                        (backoff, failures) = (Backoff::default(), 0);
+                        problems.clear(PROBLEM);
+                        if decrypt {
+                            decrypt_at =
+                                Instant::now() + Duration::from_millis(SEAL_DECRYPT_CHECK_MS);
+                        }
+                        provider.check_interval()
+                    }
+                    Err(error) => {
+                        failures = failures.saturating_add(1);
+                        report(problems, failures, &error);
+                        backoff.next()
+                    }
+                };
+                check_at = Instant::now() + delay;
+            }
+            problems.clear(PROBLEM);
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Rewraps the stored root key if the provider has a newer key. Otherwise, if `decrypt` is set,
+    /// verifies that the provider can still decrypt it.
+    async fn check_stored_key(&self, provider: &dyn Provider, decrypt: bool) -> Result<(), Error> {
+        let Some((root, stored)) = self.root_key()? else {
+            return Ok(());
+        };
+        let is_outdated = provider.is_outdated(&stored).await;
+        if is_outdated.map_err(provider_failed)? {
+            let rewrapped = seal_checked(provider, &root).await?;
+            return self.replace_stored_key(&stored, &rewrapped).await;
+        }
+        // A key that fails to decrypt is not replaced: this node may be the misconfigured one, and
+        // its key would lock out the others.
+        if decrypt && open_stored(provider, &stored).await? != root {
+            let message = "the provider decrypts the stored root key to a different key";
+            return Err(Error::new(Code::Unavailable, "SEAL_PROVIDER", message));
+        }
+        Ok(())
+    }
+
+    /// Returns the root key and its wrapped form, both from the same revision.
+    pub(super) fn root_key(&self) -> Result<Option<(RootKey, StoredRootKey)>, Error> {
+        let state = StateView(self.node.view()?);
+        let keys = self.keys.get().ok_or_else(Error::sealed)?;
+        let view = View::new(&state, &keys.barrier);
+        let root = view.get::<RootKeys>(&())?.map(|row| row.value);
+        let stored = view.get::<StoredRootKeys>(&())?.map(|row| row.value);
+        Ok(root.zip(stored))
+    }
+
+    /// Commits `new` unless a rekey or a restore has replaced `old` in the meantime.
+    async fn replace_stored_key(
+        &self,
+        old: &StoredRootKey,
+        new: &StoredRootKey,
+    ) -> Result<(), Error> {
+        let txn = {
+            let state = StateView(self.node.view()?);
+            let keys = self.keys.get().ok_or_else(Error::sealed)?;
+            let view = View::new(&state, &keys.barrier);
+            let current = view.get::<StoredRootKeys>(&())?;
+            if current.is_none_or(|row| row.value != *old) {
+                let message = "the stored root key changed while it was being rewrapped";
+                return Err(Error::new(Code::Aborted, "CONFLICT", message));
+            }
+            let mut txn = Txn::default();
+            txn.insert_plain::<StoredRootKeys>(&(), new)?;
+            transaction(view.into_reads(), txn, &keys.barrier)?
+        };
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        self.node.submit(txn, deadline).await?;
+        // The documentation tells operators to wait for this line.
+        tracing::info!(
+            key_id = new.key_id,
+            "the root key was sealed anew by its provider"
+        );
+        Ok(())
+    }
+}
+
+fn report(problems: &Problems, failures: u32, error: &Error) {
+    if failures < FAILURES_BEFORE_PROBLEM {
+        let (reason, error) = (error.reason, error.message.as_str());
+        tracing::warn!(
+            reason,
+            error,
+            "failed to check the stored root key; retrying"
+        );
+        return;
+    }
+    let text = format!(
+        "Failed to check or rewrap the stored root key ({}). A node that restarts may stay sealed. \
+         Do not retire old seal keys until this is fixed.",
+        error.message
+    );
+    problems.set(PROBLEM, text);
+}

@@ -1,0 +1,128 @@
+//! Checks, before a restore changes anything, that this cluster can unseal the snapshot.
+
+use tenure_core::{
+    barrier::Keyring,
+    seal::follow,
+    state::{Keyrings, Store, StoredRootKey, StoredRootKeys, read_plain},
+};
+use tonic::Code;
+
+use super::{
+    Sealer,
+    auto_unseal::{open_stored, seal_checked},
+    provider::Provider,
+};
+use crate::error::Error;
+
+/// The seal type of a cluster that has no provider.
+const SHAMIR: &str = "shamir";
+
+impl Sealer {
+    /// Checks that the snapshot was taken under this cluster's seal type.
+    ///
+    /// # Errors
+    /// FAILED_PRECONDITION if the types differ.
+    pub fn check_snapshot_seal_type(&self, snapshot: &dyn Store) -> Result<(), Error> {
+        let stored = read_plain::<StoredRootKeys>(snapshot, &())?;
+        let theirs = stored.as_ref().map_or(SHAMIR, |stored| &stored.provider);
+        let ours = (self.provider.as_ref()).map_or(SHAMIR, |provider| provider.kind());
+        check_seal_types(theirs, ours)
+    }
+
+    /// Checks that the provider can unseal the restored state. Returns the wrapped root key to
+    /// store in place of the snapshot's, or `None` if the snapshot's is kept.
+    ///
+    /// A cluster's own snapshot stays restorable after the provider key that wrapped it has been
+    /// retired, because the cluster can recover the root key from its keyring.
+    ///
+    /// # Errors
+    /// FAILED_PRECONDITION if the restored cluster could not be unsealed.
+    pub async fn wrapped_key_for_snapshot(
+        &self,
+        snapshot: &dyn Store,
+    ) -> Result<Option<StoredRootKey>, Error> {
+        let stored = read_plain::<StoredRootKeys>(snapshot, &())?;
+        let (Some(provider), Some(stored)) = (self.provider.as_deref(), stored) else {
+            return Ok(None);
+        };
+        let keys = self.keys.get().ok_or_else(Error::sealed)?;
+        let known_root = follow(snapshot, &keys.barrier).ok().map(|keys| keys.root);
+        // With an unchanged root key, the restore does not depend on the provider being reachable.
+        if let Some((root, current)) = self.root_key()?
+            && known_root.as_ref() == Some(&root)
+        {
+            return Ok((current != stored).then_some(current));
+        }
+        let error = match (
+            check_decrypts(provider, &stored, snapshot).await,
+            known_root,
+        ) {
+            (Ok(()), _) => return Ok(None),
+            (Err(error), None) => error,
+            (Err(_), Some(root)) => match seal_checked(provider, &root).await {
+                Ok(rewrapped) => return Ok(Some(rewrapped)),
+                Err(error) => error,
+            },
+        };
+        let kind = provider.kind();
+        Err(rejected(format!(
+            "this cluster's seal {kind:?} cannot decrypt the root key of the snapshot, which also \
+             uses seal {kind:?}; nothing was restored. Give every node access to the seal key that \
+             protected the snapshot, then restore again. Cause: {}",
+            error.message
+        )))
+    }
+}
+
+/// Decrypts the snapshot's root key and verifies it against the snapshot's keyring.
+async fn check_decrypts(
+    provider: &dyn Provider,
+    stored: &StoredRootKey,
+    snapshot: &dyn Store,
+) -> Result<(), Error> {
+    let root = open_stored(provider, stored).await?;
+    match read_plain::<Keyrings>(snapshot, &())? {
+        Some(keyring) if Keyring::open(&root, &keyring).is_ok() => Ok(()),
+        _ => Err(rejected(
+            "the decrypted key does not match the snapshot's keyring".to_owned(),
+        )),
+    }
+}
+
+fn check_seal_types(snapshot: &str, cluster: &str) -> Result<(), Error> {
+    if snapshot == cluster {
+        return Ok(());
+    }
+    let configuration = match snapshot {
+        SHAMIR => "no seal stanza".to_owned(),
+        other => format!("the seal {other:?} stanza of the snapshot's cluster"),
+    };
+    Err(rejected(format!(
+        "the snapshot uses seal {snapshot:?} but this cluster uses seal {cluster:?}, so it could not \
+         be unsealed; nothing was restored. Initialize a new cluster with {configuration}, and \
+         restore there with -force"
+    )))
+}
+
+fn rejected(message: String) -> Error {
+    Error::new(Code::FailedPrecondition, "OTHER_SEAL", message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn different_seal_types_are_rejected_by_name() {
+        let types = [SHAMIR, "static", "transit", "awskms"];
+        for (snapshot, cluster) in types.iter().flat_map(|a| types.map(|b| (*a, b))) {
+            let checked = check_seal_types(snapshot, cluster);
+            assert_eq!(checked.is_ok(), snapshot == cluster);
+            if let Err(error) = checked {
+                let names = format!("seal {snapshot:?} but this cluster uses seal {cluster:?}");
+                assert!(error.message.contains(&names), "{}", error.message);
+                assert_eq!(error.message.contains("no seal stanza"), snapshot == SHAMIR);
+            }
+        }
+    }
+}
