@@ -9,7 +9,7 @@ use tenure_core::{
     cache::Cache,
     state::{
         Keyrings, RecoveryKeys, RootKeys, SealConfig, SealConfigs, ShareDigestSets, ShareDigests,
-        StoredRootKeys, Txn, View, read_plain,
+        StoredRootKey, StoredRootKeys, Txn, View, read_plain,
     },
     token::{self, Revocations, TtlConfig},
     types::{Secret, TokenId, UnixMillis},
@@ -164,6 +164,16 @@ impl Sealer {
         }
         let has_provider = self.provider.is_some();
         let split = plan.ready(shares, threshold, has_provider).await?;
+        // The provider is called first: a node that has bootstrapped can never join another cluster.
+        let root = RootKey::generate(&mut SystemRandom);
+        let stored = match &self.provider {
+            Some(provider) => Some(seal_checked(provider.as_ref(), &root).await?),
+            None => None,
+        };
+        // The node may have found a cluster to join while it waited.
+        if self.split()?.is_some() {
+            return Err(already_initialized());
+        }
         match self.node.bootstrap().await {
             // A member already: of a cluster that init has not reached yet.
             Ok(()) | Err(StartError::Initialized) => {}
@@ -174,7 +184,7 @@ impl Sealer {
         }
         // Raft may lead and write for a moment; the server itself stays sealed throughout.
         self.node.set_unsealed(true).await;
-        let made = self.found(&split, root_token).await;
+        let made = self.found(&split, root, stored, root_token).await;
         self.node.set_unsealed(false).await;
         if made.is_ok() {
             tracing::info!(shares, threshold, "the cluster is initialized");
@@ -182,7 +192,13 @@ impl Sealer {
         made
     }
 
-    async fn found(&self, plan: &Split, root_token: Option<TokenId>) -> Result<InitKeys, Error> {
+    async fn found(
+        &self,
+        plan: &Split,
+        root: RootKey,
+        stored: Option<StoredRootKey>,
+        root_token: Option<TokenId>,
+    ) -> Result<InitKeys, Error> {
         let (shares, threshold) = (plan.shares, plan.threshold);
         let deadline = Instant::now() + ELECTION_WAIT;
         while self.node.activate().await.is_err() {
@@ -192,15 +208,8 @@ impl Sealer {
             sleep(Duration::from_millis(20)).await;
         }
         let now = UnixMillis::new(self.node.cluster_time_ms());
-        let root = RootKey::generate(&mut SystemRandom);
         let keyring = Keyring::generate(now, &mut SystemRandom);
-        let kept = match &self.provider {
-            Some(provider) => {
-                let stored = seal_checked(provider.as_ref(), &root).await?;
-                Some((stored, RootKey::generate(&mut SystemRandom)))
-            }
-            None => None,
-        };
+        let kept = stored.map(|stored| (stored, RootKey::generate(&mut SystemRandom)));
         let guarding = kept.as_ref().map_or(&root, |(_, recovery)| recovery);
         let split = shamir::split(guarding.expose(), shares, threshold, &mut SystemRandom)
             .map_err(|error| Error::internal(error.to_string()))?;

@@ -60,9 +60,24 @@ impl Sealer {
             let solver = SharesSolver::new(&root).map_err(|_| wrong_shares())?;
             self.join_with(&candidate.addresses, Arc::new(solver))
                 .await?;
+            self.catch_up_after_join().await?;
         }
         self.offer_keys(&root, |_, _| true).await?;
         Ok(Found { root, is_current })
+    }
+
+    /// Waits until a node that has just joined is up to date. Until then it replays the log, and its
+    /// keyring may predate a rekey or a restore.
+    async fn catch_up_after_join(&self) -> Result<(), Error> {
+        let deadline = Instant::now() + REPLICATION_WAIT;
+        while self.node.read(Consistency::Quorum, deadline).await.is_err() {
+            if Instant::now() >= deadline {
+                let message = "this node has joined but has not caught up yet; provide the shares again later";
+                return Err(Error::new(Code::Unavailable, "NOT_REPLICATED", message));
+            }
+            sleep(LOOK_AGAIN_AFTER).await;
+        }
+        Ok(())
     }
 
     /// Opens this node by a key that was found.

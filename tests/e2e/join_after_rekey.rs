@@ -1,0 +1,43 @@
+//! A joining node replays the log from its start, where the keyring from before a rekey is.
+
+use std::time::Duration;
+
+use tenure_client::proto::{RekeyTarget, StartRekeyRequest};
+use tenure_tests::server_cluster::{SOON, ServerOptions, until};
+
+use crate::backup::fill;
+use crate::{ensure, run, start, text};
+
+#[test]
+fn the_current_shares_unseal_a_joining_node_at_the_first_attempt() {
+    run("join_after_rekey::the_current_shares", async |scenario| {
+        let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
+        let root = cluster.client()?;
+        // Enough data that the two keyrings do not arrive in one batch.
+        fill(&root, 32).await?;
+        let plan = StartRekeyRequest {
+            shares: 2,
+            threshold: 2,
+            ..StartRekeyRequest::default()
+        };
+        let nonce = root.start_rekey(plan).await.map_err(text)?.nonce;
+        let mut shares = Vec::new();
+        for share in cluster.keys()?.quorum() {
+            let update = root.update_rekey(RekeyTarget::Root, &nonce, share).await;
+            shares = update.map_err(text)?.shares;
+        }
+        let new = cluster.add_node().await?;
+        let node = cluster.node(new)?;
+        until("the new node finds the cluster", SOON, async || {
+            let status = node.status().await.map_err(text)?;
+            ensure(status.threshold == 2, || format!("{status:?}"))
+        })
+        .await?;
+        let client = node.client().with_retry_window(Duration::ZERO);
+        let mut sealed = true;
+        for share in &shares {
+            sealed = client.unseal(share).await.map_err(text)?.sealed;
+        }
+        ensure(!sealed, || "the node is still sealed".into())
+    });
+}
