@@ -32,6 +32,10 @@ const TURN_WAIT: Duration = Duration::from_secs(2);
 const PIECE_AGAIN: Duration = Duration::from_millis(50);
 /// Free space is looked at once in so many pieces.
 const PIECES_A_LOOK: u64 = 16;
+/// Each staged byte may still be flushed and compacted, in both the log and the old state.
+const BACKGROUND_WRITE_FACTOR: u64 = 4;
+/// Upper bound for that space: RocksDB flushes and compacts a limited number of files at a time.
+const BACKGROUND_WRITE_BYTES_MAX: u64 = 2 << 30;
 
 /// Why a restore ended without a change, or perhaps with one ([`RestoreError::maybe_applied`]).
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +55,7 @@ pub enum RestoreError {
     /// The disk of a member has no room for it.
     #[error(
         "the disk of {member} has too little room for this restore: {free} bytes are free, \
-         {needed} needed"
+         {needed} needed; nothing was restored. Free up space or enlarge the disk, then retry"
     )]
     DiskFull {
         /// Name of the member.
@@ -217,7 +221,7 @@ impl Restore {
     /// The swap writes all records once more beside what is staged; log and old state keep
     /// their files for a while. A node whose disk is full stops, so each is asked before.
     async fn check_room(&self) -> Result<(), RestoreError> {
-        let needed = RESTORE_DISK_FREE_BYTES.saturating_add(self.bytes);
+        let needed = space_needed(self.bytes);
         let free = self.node.free_of_members().await;
         let free = free.map_err(|error| RestoreError::Failed(error.to_string()))?;
         match short_of_room(free, needed) {
@@ -318,6 +322,17 @@ impl Restore {
     }
 }
 
+/// Returns the free space that a node needs once it has staged a snapshot of `bytes`.
+///
+/// A committed restore cannot be undone, and a node that fills its disk while applying it fails again
+/// at every start. Besides the new state, the disk must therefore hold the flushes and compactions
+/// that staging has set off in the log and in the old state. Their input files stay until they finish.
+fn space_needed(bytes: u64) -> u64 {
+    let background = bytes.saturating_mul(BACKGROUND_WRITE_FACTOR);
+    let background = background.min(BACKGROUND_WRITE_BYTES_MAX);
+    bytes.saturating_add(background + RESTORE_DISK_FREE_BYTES)
+}
+
 /// The member with the least room, if that is too little.
 fn short_of_room(free: Vec<(String, u64)>, needed: u64) -> Option<(String, u64)> {
     let least = free.into_iter().min_by_key(|(_, free)| *free);
@@ -345,6 +360,14 @@ impl Drop for Restore {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_space_needed_includes_background_writes() {
+        const MIB: u64 = 1 << 20;
+        assert_eq!(space_needed(0), 64 * MIB);
+        assert_eq!(space_needed(128 * MIB), (128 + 512 + 64) * MIB);
+        assert_eq!(space_needed(10_240 * MIB), (10_240 + 2_048 + 64) * MIB);
+    }
 
     /// Planted bug: this node's disk alone is looked at. Caught.
     #[test]
