@@ -35,8 +35,8 @@ pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Upper end of what the configuration accepts for one request message: a standby must be
 /// able to pass it on, and a transaction is smaller still.
 pub const REQUEST_BYTES_CEILING: usize = 8 << 20;
-/// So many bytes come out of one compressed byte at most: what gzip (DEFLATE) can reach.
-pub const GZIP_GROWTH_MAX: usize = 1032;
+/// Bytes of a client stream that are read ahead of its handler.
+pub const STREAM_READ_AHEAD_BYTES: usize = 64 << 10;
 /// Most bytes of request messages held at once, over all listeners. They are read before anyone
 /// knows whose call it is; what comes above it is refused. A decoded message may be a second copy
 /// of its bytes: the memory of a machine has to have room for both.
@@ -44,10 +44,14 @@ pub const REQUEST_BODIES_BYTES_MAX: usize = 128 << 20;
 /// So much of each message doesn't count: calls as people make them go on while large ones are
 /// refused. The cap of requests in flight bounds these bytes.
 pub const REQUEST_BYTES_FREE: usize = 4 << 10;
-/// Most bytes of answers that wait for their readers: whole answers, such as long lists over HTTP.
-pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
-/// Answers up to this size don't count.
-pub const ANSWER_BYTES_FREE: usize = 64 << 10;
+/// Maximum bytes of responses and stream messages that wait to be read, over all listeners.
+pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// Bytes of each response that are not counted. [`OPEN_CALLS_MAX`] bounds their total.
+pub const RESPONSE_BYTES_FREE: usize = 4 << 10;
+/// Responses up to this size may use [`SHORT_RESPONSES_RESERVE_BYTES`].
+pub const SHORT_RESPONSE_BYTES: usize = 64 << 10;
+/// Additional memory for short responses, used when [`RESPONSE_BYTES_MAX`] is exhausted.
+pub const SHORT_RESPONSES_RESERVE_BYTES: usize = 32 << 20;
 /// Most questions about health at once, beside all other requests.
 pub const HEALTH_CALLS_MAX: usize = 1_024;
 /// Most bytes of what a refusal says. It travels in headers twice, where three bytes may stand for one, and

@@ -22,13 +22,11 @@ use crate::{ensure, make, others, raw, run, start, text, three, wish};
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// Silent connections that a stranger keeps open at each peer port.
 const SILENT_PEERS: usize = 300;
-/// More connections than a listener takes.
-const CONNECTIONS: usize = 4_200;
 /// The first write after the active node was killed, with room for a busy machine.
 const FAILOVER: Duration = Duration::from_secs(5);
 
 /// The connections of these tests need more files than a shell allows by default.
-fn allow_files() -> Outcome<()> {
+pub fn allow_files() -> Outcome<()> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let all = Rlimit {
@@ -85,16 +83,6 @@ fn one() -> Outcome<ServerOptions> {
         tls: false,
         ..ServerOptions::new(1)?
     })
-}
-
-#[test]
-fn one_address_can_not_take_all_connections() {
-    let name = "crowds::one_address_can_not_take_all_connections";
-    run(name, async |scenario| {
-        allow_files()?;
-        let cluster = start(scenario, one()?).await?;
-        newcomers_get_in(&cluster, CONNECTIONS).await
-    });
 }
 
 /// The store needs files, too.
@@ -174,35 +162,6 @@ fn a_first_call_is_not_cut_for_a_newcomer() {
         ensure(refused.reason() == Some("NO_ACTIVE_NODE"), || {
             format!("it was cut: {refused}")
         })
-    });
-}
-
-#[test]
-fn bodies_that_never_come_block_nobody() {
-    let name = "crowds::bodies_that_never_come_block_nobody";
-    run(name, async |scenario| {
-        let cluster = start(scenario, one()?).await?;
-        let (api, root) = (cluster.node(0)?.api, cluster.root().expose().to_owned());
-        // Five connections with as many calls as they take: more than a node works on at once.
-        let mut half = JoinSet::new();
-        for _ in 0..5 {
-            let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{api}"));
-            let channel = endpoint.map_err(text)?.connect().await.map_err(text)?;
-            for _ in 0..256 {
-                let channel = channel.clone();
-                let path = "/tenure.v1.TokenService/CreateToken";
-                half.spawn(async move { drop(raw::begin(&channel, path).await) });
-            }
-        }
-        let end = Instant::now() + Duration::from_secs(15);
-        while Instant::now() < end {
-            for path in ["sys/health", "sys/seal-status", "auth/token/lookup-self"] {
-                let mut client = Http::plain(api, &root).await?;
-                client.ask("GET", path, "").await?.must_be(200)?;
-            }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        Ok(())
     });
 }
 

@@ -102,19 +102,6 @@ pub async fn call_with(
     client.unary(request, path, Plain).await
 }
 
-/// Begins a call whose message never comes.
-pub async fn begin(channel: &Channel, path: &'static str) -> Result<Bytes, Status> {
-    let mut client = tonic::client::Grpc::new(channel.clone());
-    client
-        .ready()
-        .await
-        .map_err(|error| Status::unavailable(format!("connect: {error}")))?;
-    let path = http::uri::PathAndQuery::from_static(path);
-    let never = Request::new(tokio_stream::pending());
-    let answer = client.client_streaming(never, path, Plain).await?;
-    Ok(answer.into_inner())
-}
-
 /// The reason of a refusal, and whether it may have been applied: every refusal of ours says
 /// both, in an `ErrorInfo` of our domain.
 pub fn details(status: &Status) -> Outcome<(String, String)> {

@@ -218,6 +218,8 @@ fn http(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
         .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(head_wait.min(limits.connection_idle_max))
+        // Queue response buffers instead of copying them: a copy would escape the memory budget.
+        .writev(true)
         .max_headers(limits::HTTP1_HEADERS_MAX)
         .max_buf_size(head_bytes.max(limits::HTTP1_BUFFER_BYTES_MIN));
     builder

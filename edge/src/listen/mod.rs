@@ -25,7 +25,7 @@ use tower::util::BoxCloneSyncService;
 
 pub use accept::Drained;
 pub use conn::ConnInfo;
-pub use layers::{BodyBudget, Deadline, RequestId};
+pub use layers::{BodyBudget, Deadline, RequestId, Reservation, ResponseBudget};
 pub use methods::Methods;
 pub use protocol::{Protocol, brings_file};
 pub use refusal::{APPLIED_KEY, Applied, ERROR_DOMAIN, refusal, refusal_until};

@@ -9,13 +9,14 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _,
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixSocket, UnixStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixSocket, UnixStream};
 use tokio_util::either::Either;
 
 use crate::config::{ListenAddress, UnixAddress};
 
-/// Connections that may wait to be accepted at a file: as many as at a port.
-const BACKLOG: u32 = 1024;
+/// Connections that may wait to be accepted. With the library's default of 128, the kernel resets
+/// some connections of a burst that is well within the connection limit.
+const BACKLOG: u32 = 4_096;
 
 /// A connection as it was accepted.
 pub(super) type Stream = Either<TcpStream, UnixStream>;
@@ -40,7 +41,7 @@ impl Socket {
     pub async fn bind(address: &ListenAddress) -> Result<(Self, ListenAddress)> {
         match address {
             ListenAddress::Tcp(address) => {
-                let tcp = TcpListener::bind(address).await?;
+                let tcp = bind_tcp(*address)?;
                 let bound = ListenAddress::Tcp(tcp.local_addr()?);
                 Ok((Self::Tcp(tcp), bound))
             }
@@ -75,6 +76,16 @@ impl Socket {
             }
         })
     }
+}
+
+fn bind_tcp(address: SocketAddr) -> Result<TcpListener> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 async fn bind_file(at: &UnixAddress) -> Result<Socket> {

@@ -8,8 +8,8 @@ use tonic::body::Body;
 use tower::{Service, ServiceBuilder};
 
 use super::layers::{
-    Admit, Bottom, CatchPanic, EnforceDeadline, LimitMessages, Observe, Origin, Receive, Scrub,
-    Speak, Stack, StepLayer,
+    Admit, AssembleMessages, Bottom, CatchPanic, EnforceDeadline, LimitMessages, Observe, Origin,
+    Receive, Scrub, Speak, Stack, StepLayer,
 };
 use super::{BoxedService, Edge};
 use crate::config::ForwardedFor;
@@ -48,6 +48,8 @@ pub(super) fn client_stack(
         .layer(StepLayer(Receive::new(edge)))
         // Refuses what is too much, at once, before anybody works on it.
         .layer(StepLayer(Admit::new(limits, edge)))
+        // Decompresses gRPC messages and delimits those of streams; after admission, because it costs CPU.
+        .layer(StepLayer(AssembleMessages::new(limits, edge)))
         // A panic ends its own call alone; innermost, so that the layers above count and answer it.
         .layer(StepLayer(CatchPanic))
         .service(Bottom(service));

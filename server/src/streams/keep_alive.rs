@@ -6,14 +6,14 @@ use std::{sync::Arc, time::Duration};
 
 mod named;
 
+use futures_util::{TryStreamExt, stream::BoxStream};
 use tenure_edge::{
     listen::{Deadline, RequestId},
     telemetry::Shed,
 };
 use tenure_proto::v1;
 use tokio::time::{Instant, sleep};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Status};
 
 use super::{
     Leaderless, Outlet, Streams,
@@ -26,7 +26,10 @@ use crate::{
 };
 
 /// What is sent on a keep-alive stream.
-pub type KeepAliveStream = ReceiverStream<Result<v1::KeepAliveResponse, Status>>;
+pub type KeepAliveStream = BoxStream<'static, Result<v1::KeepAliveResponse, Status>>;
+
+/// The messages that the client sends.
+type Inbound = BoxStream<'static, Result<v1::KeepAliveRequest, Status>>;
 
 impl Streams {
     /// Starts a keep-alive stream.
@@ -36,7 +39,7 @@ impl Streams {
     pub async fn keep_alive(
         &self,
         pipeline: &Arc<Pipeline>,
-        request: Request<Streaming<v1::KeepAliveRequest>>,
+        request: Request<Inbound>,
     ) -> Result<KeepAliveStream, Status> {
         // Opening is a request, too: who guesses tokens by it is limited as by any other call.
         pipeline.admit(&request, &v1::KeepAliveRequest::default())?;
@@ -46,7 +49,7 @@ impl Streams {
         let metrics = Arc::clone(&pipeline.instance.metrics.edge);
         let slot = self.slots.keep_alive(&owner);
         let slot = slot.inspect_err(|_| metrics.shed(Shed::Streams))?;
-        let (outlet, stream) = Outlet::new()?;
+        let (outlet, stream) = Outlet::new(request.extensions().get().cloned())?;
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
         tokio::spawn(async move {
             let ended = tokio::select! {
@@ -70,7 +73,7 @@ async fn run(
     streams: &Streams,
     pipeline: &Pipeline,
     context: Context,
-    request: Request<Streaming<v1::KeepAliveRequest>>,
+    request: Request<Inbound>,
     outlet: &Outlet<v1::KeepAliveResponse>,
     slot: &Slot,
 ) -> Result<(), Status> {
@@ -82,7 +85,7 @@ async fn run(
             biased;
             () = streams.stop.cancelled() => return Err(Error::stopping().into()),
             () = outlet.messages.closed() => return Ok(()),
-            message = inbound.message() => message,
+            message = inbound.try_next() => message,
             () = sleep(check) => {
                 let by = Instant::now() + check;
                 pipeline.recheck(false, &context, by, &(), |_| Ok(())).await?;

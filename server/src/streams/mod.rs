@@ -9,6 +9,8 @@ mod watch;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
+use tenure_edge::listen::{Applied, Reservation, ResponseBudget};
 use tenure_raft::node::Quorum;
 use tokio::{
     sync::mpsc::{OwnedPermit, Receiver, Sender, channel},
@@ -16,7 +18,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tonic::{Code, Status};
 
 pub use self::{keep_alive::KeepAliveStream, slots::Owner, watch::WatchStream};
 use self::{shared::Shared, slots::Slots};
@@ -50,25 +52,49 @@ impl Streams {
 
 /// Our end of a stream to a client.
 struct Outlet<M> {
-    messages: Sender<Result<M, Status>>,
+    messages: Sender<Result<(M, Reservation), Status>>,
     /// There is always room for the reason of the end.
-    last: OwnedPermit<Result<M, Status>>,
+    last: OwnedPermit<Result<(M, Reservation), Status>>,
+    /// Queued messages count against the client's limit for unread responses.
+    budget: ResponseBudget,
 }
 
-impl<M> Outlet<M> {
-    fn new() -> Result<(Self, ReceiverStream<Result<M, Status>>), Error> {
+impl<M: prost::Message + 'static> Outlet<M> {
+    fn new(
+        budget: Option<ResponseBudget>,
+    ) -> Result<(Self, BoxStream<'static, Result<M, Status>>), Error> {
+        let budget = budget.ok_or_else(|| Error::internal("the request has no response budget"))?;
         let (messages, queue): (_, Receiver<_>) = channel(STREAM_QUEUE_MESSAGES + 1);
         let last = messages
             .clone()
             .try_reserve_owned()
             .map_err(|_| Error::internal("a new queue has no room"))?;
-        Ok((Self { messages, last }, ReceiverStream::new(queue)))
+        let stream = ReceiverStream::new(queue).map_ok(|(message, _reservation)| message);
+        Ok((
+            Self {
+                messages,
+                last,
+                budget,
+            },
+            stream.boxed(),
+        ))
     }
 
     /// Whether there is room for a message, once there is. False: the client is gone.
     async fn send(&self, message: M) -> Result<bool, Error> {
         let wait = Duration::from_millis(STREAM_SEND_MS_MAX);
-        match timeout(wait, self.messages.send(Ok(message))).await {
+        let reservation = self
+            .budget
+            .reserve(message.encoded_len())
+            .ok_or_else(|| Error {
+                applied: Applied::Maybe,
+                ..Error::new(
+                    Code::ResourceExhausted,
+                    "OVERLOADED",
+                    ResponseBudget::EXHAUSTED,
+                )
+            })?;
+        match timeout(wait, self.messages.send(Ok((message, reservation)))).await {
             Ok(sent) => Ok(sent.is_ok()),
             Err(_) => Err(Error::slow_consumer()),
         }
@@ -96,5 +122,25 @@ impl Leaderless {
             true => Err(Error::no_active_node()),
             false => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_edge::{limits::RESPONSE_BYTES_MAX, listen::BodyBudget};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn queued_messages_count_against_the_response_budget() {
+        let budget = BodyBudget::default().responses(Default::default(), Arc::default());
+        let _almost_full = budget.reserve(RESPONSE_BYTES_MAX / 4 - (1 << 20)).unwrap();
+        let (outlet, mut stream) = Outlet::new(Some(budget)).unwrap();
+        let message = "x".repeat(1 << 20);
+        assert!(outlet.send(message.clone()).await.unwrap());
+        let error = outlet.send(message.clone()).await.unwrap_err();
+        assert_eq!(error.reason, "OVERLOADED");
+        stream.next().await.unwrap().unwrap();
+        assert!(outlet.send(message).await.unwrap());
     }
 }

@@ -6,16 +6,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::stream::BoxStream;
 use tenure_core::{
     event::{TokenNotice, WatchLeases, Watched, WatchedTokens},
     state::{Event, View},
     token::{Action, authorize},
     types::TokenId,
 };
-use tenure_edge::{limits::REQUEST_DURATION_MAX_MS, telemetry::Shed};
+use tenure_edge::{limits::REQUEST_DURATION_MAX_MS, listen::ResponseBudget, telemetry::Shed};
 use tenure_proto::v1;
 use tokio::time::{Instant, sleep};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status};
 use zeroize::Zeroizing;
 
@@ -36,7 +36,7 @@ use crate::{
 };
 
 /// What is sent on a watch.
-pub type WatchStream = ReceiverStream<Result<v1::WatchResponse, Status>>;
+pub type WatchStream = BoxStream<'static, Result<v1::WatchResponse, Status>>;
 
 impl Streams {
     /// Opens a watch through the pipeline, and starts it.
@@ -50,11 +50,12 @@ impl Streams {
     ) -> Result<WatchStream, Status> {
         let context = Arc::new(Context::of(&request, CallOptions::default())?);
         let asked = request.get_ref().clone();
+        let budget = request.extensions().get().cloned();
         let call = request.map(|call| -> Box<dyn AnyCall> { Box::new(call) });
         let opened = pipeline.call(call, CallOptions::default()).await?;
         let opened: v1::WatchResponse = opened.into_inner().into_message()?;
         let of_watch = Arc::clone(&context);
-        let followed = self.follow(pipeline, of_watch, asked.clone(), opened.revision);
+        let followed = self.follow(pipeline, of_watch, asked.clone(), opened.revision, budget);
         match followed.await {
             Ok(stream) => Ok(stream),
             Err(error) => {
@@ -73,6 +74,7 @@ impl Streams {
         context: Arc<Context>,
         mut request: v1::WatchRequest,
         after: u64,
+        budget: Option<ResponseBudget>,
     ) -> Result<WatchStream, Error> {
         let action = watch_action(&request)?;
         // They aren't kept: hashes stand for them.
@@ -103,7 +105,7 @@ impl Streams {
         let opened = pipeline.recheck(false, &context, context.deadline, &sent, open);
         // One that ended meanwhile found the place taken.
         let (watched, named, slot) = opened.await.inspect_err(|_| self.ended())?;
-        let (outlet, stream) = Outlet::new()?;
+        let (outlet, stream) = Outlet::new(budget)?;
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
         tokio::spawn(async move {
             let mut task = Task {

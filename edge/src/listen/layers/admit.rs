@@ -2,13 +2,9 @@
 //! (an address, and a token, whatever it is worth) has its share; some places are kept for operators.
 
 use std::hash::{BuildHasher, RandomState};
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response};
-use http_body::{Frame, SizeHint};
 use tenure_places::{Bounds, Claim, Full, Network, Place, Places, Preemptible};
 use tonic::Code;
 use tonic::body::Body;
@@ -18,8 +14,9 @@ use super::super::protocol::Protocol;
 use super::super::refusal::{Applied, refusal};
 use super::super::{Edge, Operators};
 use super::origin::client_of;
-use super::{Next, Step};
-use crate::limits::{ANSWER_BYTES_FREE, ANSWERS_BYTES_MAX, EdgeLimits, HEALTH_CALLS_MAX};
+use super::responses::MeteredBody;
+use super::{BodyBudget, Next, Step};
+use crate::limits::{EdgeLimits, HEALTH_CALLS_MAX};
 use crate::telemetry::{Metrics, Shed};
 
 /// Health has a bound of its own: a busy node must not look like a dead one, and who asks for
@@ -54,7 +51,7 @@ pub(in crate::listen) struct Admit {
     /// The same calls by the hash of their token: one that calls from everywhere has its share, too.
     running_of_token: Places<u64>,
     open: Places<Network>,
-    answers: Places<Network>,
+    bodies: BodyBudget,
     health: Places<Network>,
     hasher: RandomState,
     operators: Operators,
@@ -71,7 +68,7 @@ impl Admit {
             running: Places::new(running),
             running_of_token: Places::new(running),
             open: Places::new(Bounds::shared(limits.open_calls_max)),
-            answers: Places::new(Bounds::shared(ANSWERS_BYTES_MAX)),
+            bodies: edge.bodies.clone(),
             health: Places::new(Bounds::shared(HEALTH_CALLS_MAX)),
             hasher: RandomState::new(),
             operators: edge.operators.clone(),
@@ -122,79 +119,46 @@ fn token_of(headers: &HeaderMap) -> Option<&[u8]> {
 }
 
 impl Step for Admit {
-    async fn run<N: Next>(&self, request: Request<Body>, next: &N) -> Response<Body> {
+    async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
         let from = Network::of(client_of(&request).map(|client| client.ip()));
         if is_health(&request) {
             return match self.health.take(from, Claim::Common) {
                 Ok(_asking) => next.take(request).await,
-                Err(full) => self.shed(full.into(), Applied::No),
+                Err(full) => self.shed(full.into()),
             };
         }
         // `running` is given back with the head of the answer, `open` with its last byte: a stream
         // that waits for events holds the second only.
         let (running, open) = match self.enter(&request, from) {
             Ok(entered) => entered,
-            Err(full) => return self.shed(full.into(), Applied::No),
+            Err(full) => return self.shed(full.into()),
         };
+        let protocol = Protocol::of(&request);
+        let budget = self.bodies.responses(from, self.metrics.clone());
+        request.extensions_mut().insert(budget.clone());
         let response = next.take(request).await;
         drop(running);
         if http_body::Body::is_end_stream(response.body()) {
             return response;
         }
-        let mut answer = self.answers.none(from);
-        let bytes = http_body::Body::size_hint(response.body()).lower();
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-        if !answer.resize(bytes.saturating_sub(ANSWER_BYTES_FREE)) {
-            return self.shed(Shed::Answers, Applied::Maybe);
+        let (head, body) = response.into_parts();
+        match MeteredBody::new(body, protocol, budget, open).await {
+            Ok(body) => Response::from_parts(head, Body::new(body)),
+            Err(status) => status.into_http(),
         }
-        response.map(|body| {
-            Body::new(Holding {
-                inner: body,
-                _held: (open, answer),
-            })
-        })
     }
 }
 
 impl Admit {
-    fn shed(&self, why: Shed, applied: Applied) -> Response<Body> {
+    fn shed(&self, why: Shed) -> Response<Body> {
         self.metrics.shed(why);
         let message = match why {
             Shed::Share => {
                 "this client has its share of the node's requests; wait for answers, or try another node"
             }
-            Shed::Answers => {
-                "too many long answers wait for their readers; read them, then try again"
-            }
             _ => "the node is at its limit of requests; try again, or another node",
         };
-        refusal(Code::ResourceExhausted, "OVERLOADED", message, applied).into_http()
-    }
-}
-
-/// An answer that holds something (a permit) until its last byte.
-struct Holding<T> {
-    inner: Body,
-    _held: T,
-}
-
-impl<T: Unpin> http_body::Body for Holding<T> {
-    type Data = Bytes;
-    type Error = tonic::Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, tonic::Status>>> {
-        Pin::new(&mut self.inner).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+        refusal(Code::ResourceExhausted, "OVERLOADED", message, Applied::No).into_http()
     }
 }
 

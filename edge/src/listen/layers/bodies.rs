@@ -6,11 +6,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tenure_places::{Bounds, Network, Place, Places};
 
+use super::responses::{ResponseBudget, ResponsePools};
 use crate::limits::{REQUEST_BODIES_BYTES_MAX, REQUEST_BYTES_FREE};
+use crate::telemetry::Metrics;
 
 /// The bytes that all calls share. A clone is the same budget.
 #[derive(Clone, Debug)]
-pub struct BodyBudget(Places<Network>);
+pub struct BodyBudget {
+    requests: Places<Network>,
+    responses: ResponsePools,
+}
 
 impl Default for BodyBudget {
     fn default() -> Self {
@@ -19,17 +24,34 @@ impl Default for BodyBudget {
 }
 
 impl BodyBudget {
-    /// A budget of so many bytes, of which a client has a quarter.
+    /// Creates a budget with `bytes` for request bodies, of which one client may use a quarter.
     pub fn new(bytes: usize) -> Self {
-        Self(Places::new(Bounds {
-            kept: 0,
-            ..Bounds::shared(bytes)
-        }))
+        Self {
+            requests: Places::new(Bounds {
+                kept: 0,
+                ..Bounds::shared(bytes)
+            }),
+            responses: ResponsePools::default(),
+        }
+    }
+
+    /// Returns the budget for responses to `client`. Rejections are counted in `metrics`.
+    pub fn responses(&self, client: Network, metrics: Arc<Metrics>) -> ResponseBudget {
+        ResponseBudget {
+            pools: self.responses.clone(),
+            client,
+            metrics,
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn request_bytes(&self) -> usize {
+        self.requests.taken()
     }
 
     /// The share of one call of a client, which holds nothing yet.
     pub(super) fn share(&self, client: Network) -> Share {
-        Share(Arc::new(Mutex::new(self.0.none(client))))
+        Share(Arc::new(Mutex::new(self.requests.none(client))))
     }
 }
 
@@ -73,6 +95,6 @@ mod tests {
         drop(clone);
         assert!(one.hold(REQUEST_BYTES_FREE + 100));
         drop((one, others));
-        assert_eq!(budget.0.taken(), 0);
+        assert_eq!(budget.request_bytes(), 0);
     }
 }

@@ -1,12 +1,12 @@
-//! The size limit of one message. gRPC announces each message's length, so a too large one is
-//! refused before it is read, in unary calls and in streams alike. So is one for whose bytes the
-//! process has no room: an announcement alone holds nothing. An HTTP body is one message.
+//! Applies the size limit and the memory budget to request bodies as they arrive: HTTP bodies and
+//! gRPC calls with a single request message. A gRPC message that announces too many bytes is rejected
+//! before it is read. Client streams and decompressed sizes are handled in `assemble.rs`.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use http::{Request, Response, header::EXPECT};
 use http_body::{Frame, SizeHint};
 use tenure_places::Network;
@@ -14,21 +14,23 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::super::Edge;
+use super::super::methods::Methods;
 use super::super::protocol::{Protocol, brings_file};
 use super::super::refusal::{Applied, refusal};
 use super::bodies::{BodyBudget, Share};
 use super::origin::client_of;
 use super::{Next, Step};
-use crate::limits::{EdgeLimits, GZIP_GROWTH_MAX, HTTP_DRAIN_BYTES_MAX, REQUEST_BYTES_CEILING};
+use crate::limits::{EdgeLimits, HTTP_DRAIN_BYTES_MAX};
 use crate::telemetry::{Metrics, Shed};
 
 /// One byte of flags and four of length, before each message.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct LimitMessages {
     message_bytes_max: usize,
     bodies: BodyBudget,
+    methods: Arc<Methods>,
     metrics: Arc<Metrics>,
 }
 
@@ -37,6 +39,7 @@ impl LimitMessages {
         Self {
             message_bytes_max: limits.request_bytes_max,
             bodies: edge.bodies.clone(),
+            methods: edge.methods.clone(),
             metrics: edge.metrics.clone(),
         }
     }
@@ -51,15 +54,14 @@ impl Step for LimitMessages {
         if Protocol::of(&request) == Protocol::Http {
             return self.whole(request, next).await;
         }
-        let frames = Framing {
-            message_bytes_max: self.message_bytes_max,
-            ..Framing::default()
-        };
+        if self.methods.takes_stream(request.uri().path()) {
+            return next.take(request).await;
+        }
         // The message outlives its body: the call holds its share until the head of the answer.
         let share = self.share(&request);
         let limited = |inner| Limited {
             inner,
-            frames,
+            size: UnarySize::new(self.message_bytes_max),
             share: share.clone(),
             metrics: self.metrics.clone(),
         };
@@ -102,63 +104,39 @@ impl LimitMessages {
     }
 }
 
-/// Follows the message prefixes in a stream of bytes.
-#[derive(Debug, Default)]
-struct Framing {
+/// Tracks the size of a gRPC request body that holds a single message.
+#[derive(Debug)]
+struct UnarySize {
     message_bytes_max: usize,
     prefix: [u8; PREFIX_BYTES],
-    prefix_filled: usize,
-    payload: usize,
-    payload_left: usize,
-    is_compressed: bool,
-    messages: u64,
+    received: usize,
 }
 
-impl Framing {
-    fn follow(&mut self, mut data: &[u8]) -> Result<(), Status> {
-        while !data.is_empty() {
-            if self.payload_left > 0 {
-                let step = self.payload_left.min(data.len());
-                self.payload_left -= step;
-                data.advance(step);
-                continue;
-            }
-            self.prefix[self.prefix_filled] = data[0];
-            self.prefix_filled += 1;
-            data.advance(1);
-            if self.prefix_filled == PREFIX_BYTES {
-                self.prefix_filled = 0;
-                let [flags, length @ ..] = self.prefix;
-                let length = u32::from_be_bytes(length) as usize;
-                if length > self.message_bytes_max {
-                    return Err(self.too_large());
-                }
-                (self.payload, self.payload_left) = (length, length);
-                self.is_compressed = flags != 0;
-                self.messages += 1;
-            }
-        }
-        Ok(())
-    }
-
-    /// How many bytes the newest message takes, as far as it has arrived: a compressed one as many
-    /// as may come out of it.
-    fn arrived(&self) -> usize {
-        let arrived = self.payload - self.payload_left;
-        match self.is_compressed {
-            true => arrived
-                .saturating_mul(GZIP_GROWTH_MAX)
-                .min(REQUEST_BYTES_CEILING),
-            false => arrived,
+impl UnarySize {
+    fn new(message_bytes_max: usize) -> Self {
+        Self {
+            message_bytes_max,
+            prefix: [0; PREFIX_BYTES],
+            received: 0,
         }
     }
 
-    fn too_large(&self) -> Status {
-        too_large(self.message_bytes_max, applied(self.messages))
+    /// Counts `data`. The limit covers the whole body, because any further messages are buffered too.
+    fn add(&mut self, data: &[u8]) -> Result<(), Status> {
+        for (to, from) in self.prefix.iter_mut().skip(self.received).zip(data) {
+            *to = *from;
+        }
+        self.received = self.received.saturating_add(data.len());
+        let [_flag, length @ ..] = self.prefix;
+        let announced = u32::from_be_bytes(length) as usize;
+        match announced.max(self.received.saturating_sub(PREFIX_BYTES)) > self.message_bytes_max {
+            true => Err(too_large(self.message_bytes_max, Applied::No)),
+            false => Ok(()),
+        }
     }
 }
 
-fn too_large(max: usize, applied: Applied) -> Status {
+pub(super) fn too_large(max: usize, applied: Applied) -> Status {
     let message = format!("a message is larger than {max} bytes");
     refusal(
         Code::ResourceExhausted,
@@ -168,14 +146,14 @@ fn too_large(max: usize, applied: Applied) -> Status {
     )
 }
 
-fn no_room(metrics: &Metrics, applied: Applied) -> Status {
+pub(super) fn no_room(metrics: &Metrics, applied: Applied) -> Status {
     metrics.shed(Shed::Bytes);
     let message = "the node is at its limit of request bytes; try again, or another node";
     refusal(Code::ResourceExhausted, "OVERLOADED", message, applied)
 }
 
 /// Messages of the same stream that came earlier may have been acted on.
-fn applied(earlier: u64) -> Applied {
+pub(super) fn applied(earlier: u64) -> Applied {
     match earlier {
         0 => Applied::No,
         _ => Applied::Maybe,
@@ -235,19 +213,18 @@ impl http_body::Body for Whole {
 
 struct Limited {
     inner: Body,
-    frames: Framing,
+    size: UnarySize,
     share: Share,
     metrics: Arc<Metrics>,
 }
 
 impl Limited {
     fn look_at(&mut self, data: &[u8]) -> Result<(), Status> {
-        self.frames.follow(data)?;
-        if self.share.hold(self.frames.arrived()) {
-            return Ok(());
+        self.size.add(data)?;
+        match self.share.hold(self.size.received) {
+            true => Ok(()),
+            false => Err(no_room(&self.metrics, Applied::No)),
         }
-        let applied = applied(self.frames.messages.saturating_sub(1));
-        Err(no_room(&self.metrics, applied))
     }
 }
 
@@ -290,53 +267,20 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_found_however_the_bytes_are_cut() {
-        let stream = [message(3), message(0), message(10), message(11)].concat();
-        let good = stream.len() - message(11).len();
-        for cut in 1..=stream.len() {
-            let mut frames = Framing {
-                message_bytes_max: 10,
-                ..Framing::default()
-            };
-            let mut seen = 0;
-            let result = stream.chunks(cut).try_for_each(|piece| {
-                seen += piece.len();
-                frames.follow(piece)
-            });
-            assert_eq!(
-                result.unwrap_err().code(),
-                Code::ResourceExhausted,
-                "cut {cut}"
-            );
-            assert!(seen >= good + PREFIX_BYTES);
-            let mut frames = Framing {
-                message_bytes_max: 11,
-                ..Framing::default()
-            };
-            stream
-                .chunks(cut)
-                .try_for_each(|piece| frames.follow(piece))
-                .unwrap();
-            assert_eq!(frames.messages, 4);
+    fn the_limit_covers_the_announced_length_and_the_whole_body() {
+        let announced_only = message(11)[..PREFIX_BYTES].to_vec();
+        let two_messages = [message(10), message(0)].concat();
+        for (body, fits) in [
+            (message(10), true),
+            (announced_only, false),
+            (two_messages, false),
+        ] {
+            for cut in 1..=body.len() {
+                let mut size = UnarySize::new(10);
+                let added = body.chunks(cut).try_for_each(|piece| size.add(piece));
+                assert_eq!(added.is_ok(), fits, "{body:?} in pieces of {cut}");
+            }
         }
-    }
-
-    #[test]
-    fn a_compressed_message_counts_as_what_may_come_out_of_it() {
-        let mut frames = Framing {
-            message_bytes_max: 1 << 20,
-            ..Framing::default()
-        };
-        let mut small = message(100);
-        small[0] = 1;
-        frames.follow(&small).unwrap();
-        assert_eq!(frames.arrived(), 100 * GZIP_GROWTH_MAX);
-        let mut large = message(1 << 20);
-        large[0] = 1;
-        frames.follow(&large).unwrap();
-        assert_eq!(frames.arrived(), REQUEST_BYTES_CEILING);
-        frames.follow(&message(100)).unwrap();
-        assert_eq!(frames.arrived(), 100);
     }
 
     /// Reads a body of `pieces` pieces of `length` bytes, of unknown length, under a limit of 100.

@@ -1,13 +1,16 @@
-//! The layers of the stack, one file each. A layer sees heads and sizes, never messages.
+//! The layers of the stack, one file each. A layer sees headers and bytes, and decodes no message.
 
 mod admit;
+mod assemble;
 mod bodies;
 mod catch_panic;
 mod deadline;
 mod message;
 mod observe;
 mod origin;
+mod read_ahead;
 mod receive;
+mod responses;
 mod scrub;
 mod speak;
 
@@ -21,6 +24,7 @@ use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt};
 
 pub(super) use admit::Admit;
+pub(super) use assemble::AssembleMessages;
 pub use bodies::BodyBudget;
 pub(super) use catch_panic::CatchPanic;
 pub use deadline::Deadline;
@@ -30,6 +34,7 @@ pub(super) use observe::Observe;
 pub use observe::RequestId;
 pub(super) use origin::Origin;
 pub(super) use receive::Receive;
+pub use responses::{Reservation, ResponseBudget};
 pub(super) use scrub::Scrub;
 pub(super) use speak::Speak;
 

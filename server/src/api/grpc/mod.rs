@@ -2,6 +2,8 @@
 //! operations says what they are. It decides nothing.
 
 mod codec;
+mod entries;
+mod framing;
 mod generic;
 mod streams;
 
@@ -32,6 +34,7 @@ use super::Services;
 use crate::{
     audit::Incoming,
     error::Error,
+    limits::REFLECTION_REQUEST_BYTES_MAX,
     operations::{self, Method},
     pipeline::{Answer, CallOptions},
 };
@@ -50,8 +53,16 @@ pub fn reflection() -> Result<Routes, tonic_reflection::server::Error> {
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     Ok(Routes::default()
-        .add_service(builder().build_v1()?)
-        .add_service(builder().build_v1alpha()?))
+        .add_service(
+            builder()
+                .build_v1()?
+                .max_decoding_message_size(REFLECTION_REQUEST_BYTES_MAX),
+        )
+        .add_service(
+            builder()
+                .build_v1alpha()?
+                .max_decoding_message_size(REFLECTION_REQUEST_BYTES_MAX),
+        ))
 }
 
 /// The services of the contract, and behind them what else speaks gRPC.
@@ -75,8 +86,9 @@ impl Service<Request<Body>> for GrpcApi {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let services = Arc::clone(&self.services);
         // A message of a stream is no method.
-        if let Some(serve) = streams::of(request.uri().path()) {
-            return serve(services, request);
+        if let Some(serve) = streams::handler(request.uri().path()) {
+            let opened = serve(services, request);
+            return Box::pin(async move { Ok(opened.await.unwrap_or_else(Status::into_http)) });
         }
         let path = request.uri().path().to_owned();
         let Some(method) = operations::method(&path) else {
@@ -87,23 +99,12 @@ impl Service<Request<Body>> for GrpcApi {
             path,
             method,
         };
-        Box::pin(async move {
-            Ok(with_limits(Grpc::new(AnswerCodec))
-                .unary(unary, request)
-                .await)
-        })
+        // The listener has decompressed the request and applied the configured size limit.
+        let mut grpc = Grpc::new(AnswerCodec)
+            .send_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size(REQUEST_BYTES_CEILING);
+        Box::pin(async move { Ok(grpc.unary(unary, request).await) })
     }
-}
-
-/// The bounds of messages. What a compressed message holds is bounded like any other.
-fn with_limits<C: tonic::codec::Codec>(grpc: Grpc<C>) -> Grpc<C> {
-    let gzip = || {
-        let mut enabled = tonic::codec::EnabledCompressionEncodings::default();
-        enabled.enable(CompressionEncoding::Gzip);
-        enabled
-    };
-    grpc.apply_compression_config(gzip(), gzip())
-        .apply_max_message_size_config(Some(REQUEST_BYTES_CEILING), None)
 }
 
 /// One unary method.
@@ -121,6 +122,7 @@ impl UnaryService<Bytes> for Unary {
         let (services, method) = (Arc::clone(&self.services), self.method);
         let path = std::mem::take(&mut self.path);
         Box::pin(async move {
+            entries::check(&path, request.get_ref())?;
             let read = match method {
                 Method::Call(read) => read,
                 Method::Open(serve) => {

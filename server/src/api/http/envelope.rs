@@ -395,6 +395,8 @@ impl Reply {
             if !text.ends_with(b"\n") {
                 text.push(b'\n');
             }
+            // The memory limit for unread responses counts the length, not the capacity.
+            text.shrink_to_fit();
             let whole = http_body_util::Full::new(Bytes::from(text));
             (Body::new(whole), kind)
         };

@@ -1,0 +1,111 @@
+//! Charges the request bytes of a client stream whose handler has stopped reading.
+//!
+//! A client may fill the stream's flow-control window, and the HTTP/2 library buffers those bytes
+//! without reporting them. Reading slightly ahead of the handler reveals when that can happen.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
+use tokio::sync::{mpsc, watch};
+use tonic::Status;
+use tonic::body::Body;
+
+use super::super::refusal::Applied;
+use super::bodies::Share;
+use super::message::no_room;
+use crate::limits::{HTTP2_STREAM_WINDOW_BYTES, STREAM_READ_AHEAD_BYTES};
+use crate::telemetry::Metrics;
+
+/// Returns the memory that a queued frame occupies, including its queue entry.
+fn cost(data: &Bytes) -> usize {
+    data.len() + size_of::<Result<Bytes, Status>>()
+}
+
+/// Returns a body with the same data, which a background task reads ahead and charges to `share`.
+pub(super) fn read_ahead(body: Body, share: Share, metrics: Arc<Metrics>) -> Body {
+    // `backlog` bounds the queue.
+    let (sender, mut queue) = mpsc::unbounded_channel();
+    let backlog = watch::Sender::new(0);
+    let (task_backlog, task_share) = (backlog.clone(), share.clone());
+    tokio::spawn(async move {
+        if let Err(status) = pump(body, &sender, &task_backlog, &task_share, &metrics).await {
+            let _ = sender.send(Err(status));
+        }
+    });
+    let frames = futures_util::stream::poll_fn(move |cx| {
+        // The queue can outlive the task, and stays charged.
+        let _charged = &share;
+        queue.poll_recv(cx).map_ok(|data| {
+            backlog.send_modify(|bytes| *bytes -= cost(&data));
+            Frame::data(data)
+        })
+    });
+    Body::new(StreamBody::new(frames))
+}
+
+async fn pump(
+    mut body: Body,
+    queue: &mpsc::UnboundedSender<Result<Bytes, Status>>,
+    backlog: &watch::Sender<usize>,
+    share: &Share,
+    metrics: &Metrics,
+) -> Result<(), Status> {
+    let mut changes = backlog.subscribe();
+    loop {
+        let queued = *changes.borrow_and_update();
+        let is_paused = queued > STREAM_READ_AHEAD_BYTES;
+        let window = usize::from(is_paused) * HTTP2_STREAM_WINDOW_BYTES as usize;
+        if !share.hold(queued + window) {
+            return Err(no_room(metrics, Applied::Maybe));
+        }
+        tokio::select! {
+            () = queue.closed() => return Ok(()),
+            _ = changes.changed() => {}
+            frame = body.frame(), if !is_paused => {
+                let Some(frame) = frame else { return Ok(()) };
+                // Copied, because a small slice would keep the connection's read buffer alive.
+                let data = Bytes::copy_from_slice(&frame?.into_data().unwrap_or_default());
+                backlog.send_modify(|bytes| *bytes += cost(&data));
+                let _ = queue.send(Ok(data));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tenure_places::Network;
+    use tonic::Code;
+
+    use super::super::BodyBudget;
+    use super::*;
+
+    const WINDOW: usize = HTTP2_STREAM_WINDOW_BYTES as usize;
+
+    fn stream(budget: &BodyBudget) -> Body {
+        let frames = (0..100).map(|n| Ok::<_, Status>(Frame::data(Bytes::from(vec![n; 16 << 10]))));
+        let body = Body::new(StreamBody::new(futures_util::stream::iter(frames)));
+        read_ahead(body, budget.share(Network::default()), Arc::default())
+    }
+
+    #[tokio::test]
+    async fn a_stalled_stream_is_charged_for_its_window() {
+        // One client's quarter holds one window, but not two.
+        let budget = BodyBudget::new(6 * WINDOW);
+        let stalled = stream(&budget);
+        let charged = async {
+            while budget.request_bytes() < WINDOW {
+                tokio::task::yield_now().await;
+            }
+        };
+        let patience = std::time::Duration::from_secs(20);
+        tokio::time::timeout(patience, charged).await.unwrap();
+        let rejected = stream(&budget).collect().await.unwrap_err();
+        assert_eq!(rejected.code(), Code::ResourceExhausted);
+        let expected: Vec<u8> = (0..100).flat_map(|n| vec![n; 16 << 10]).collect();
+        assert!(stalled.collect().await.unwrap().to_bytes() == expected);
+        assert_eq!(budget.request_bytes(), 0);
+    }
+}
