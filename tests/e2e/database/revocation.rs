@@ -186,3 +186,30 @@ fn the_error_names_the_objects_that_keep_a_user_from_being_dropped() {
         })
     });
 }
+
+#[test]
+fn a_login_in_progress_does_not_outlive_its_revocation() {
+    run(
+        "database::revocation::a_login_in_progress",
+        async |scenario| {
+            let mut db = Fixture::start(scenario).await?;
+            let user = db.issue("app").await?;
+            let mut client = db.database.as_user(&user.name, &user.password, "SELECT 1");
+            client
+                .env("PGOPTIONS", "-c post_auth_delay=600")
+                .env("PGCONNECT_TIMEOUT", "600");
+            let _login =
+                tenure_tests::Process::spawn(client, &scenario.logs(), "delayed").map_err(text)?;
+            let starting = "SELECT count(*) FROM pg_locks WHERE classid = 'pg_database'::regclass";
+            until("the login has begun", BOUND, async || {
+                db.expect(starting, "1")
+            })
+            .await?;
+            db.revoke_fully(&user).await?;
+            until("the login is terminated", BOUND, async || {
+                db.expect(starting, "0")
+            })
+            .await
+        },
+    );
+}

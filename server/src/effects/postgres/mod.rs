@@ -237,27 +237,33 @@ impl Databases {
         let pool = self.pool(server);
         let enough = Instant::now() + Duration::from_millis(2 * DATABASE_STATEMENT_MS_MAX);
         // One failure rolls back the whole batch, so the users are then revoked one by one.
-        let mut is_retry = false;
+        let mut committed = None;
         if users.len() > 1 {
             match pool.end(users).await? {
                 None => return Ok(vec![None; users.len()]),
-                Some(incomplete) => is_retry = incomplete.is_committed,
+                Some(incomplete) => {
+                    committed = incomplete.is_committed.then_some(incomplete.problem)
+                }
             }
         }
         let mut results = Vec::with_capacity(users.len());
         for user in users {
             let user = EndedUser {
-                is_retry: is_retry || user.is_retry,
+                is_retry: committed.is_some() || user.is_retry,
                 ..user.clone()
             };
             match pool.end(&[user]).await {
                 Ok(result) => results.push(result.map(|incomplete| incomplete.problem)),
-                Err(problem) if results.is_empty() => return Err(problem),
+                Err(problem) if results.is_empty() && committed.is_none() => return Err(problem),
                 Err(_) => break,
             }
             if Instant::now() >= enough {
                 break;
             }
+        }
+        // Record the failure for users that were not reached, or their retry would miss open sessions.
+        if committed.is_some() {
+            results.resize(users.len(), committed);
         }
         Ok(results)
     }
@@ -313,7 +319,7 @@ impl Pool {
     /// Ends users in one transaction, and says why they aren't gone, if they aren't. A session that has just answered and
     /// breaks over them counts as a refusal, too.
     async fn end(&self, users: &[EndedUser]) -> Result<Option<Incomplete>, String> {
-        // For their turn, and twice for what is done then.
+        // One statement timeout to wait for the lock, and two for the work.
         let most = Duration::from_millis(3 * DATABASE_STATEMENT_MS_MAX);
         let deadline = Instant::now() + most;
         let mut used = self.session(deadline).await?;

@@ -19,6 +19,8 @@ use crate::limits::{
 
 /// Appears in the error of a commit that `sql/join.sql` prevents.
 const COMMIT_GUARD: &str = "tenure_commit_guard";
+/// How long a revocation waits for logins that are in progress.
+const LOGIN_WAIT_MS: u64 = 1_000;
 /// How many process IDs an error lists.
 const LISTED_SESSIONS_MAX: usize = 8;
 
@@ -104,6 +106,7 @@ impl Revocation<'_> {
         );
         self.run(&[script::lock(), disable_login(self.users), cleanup].concat())
             .await?;
+        self.run(&finish_logins(self.users)).await?;
         // Sessions are found by OID, because they lose their user name when the user is dropped.
         let oids = self.role_column("oid").await?;
         if oids.len() < self.users.len() {
@@ -116,8 +119,10 @@ impl Revocation<'_> {
             Err(Failed::Refused(_)) if has_statements => {}
             closed => closed?,
         }
-        self.run(&remove(self.users)).await?;
-        self.is_committed = true;
+        let removed = self.run(&remove(self.users)).await;
+        // A connection can break after the commit.
+        self.is_committed = matches!(removed, Ok(()) | Err(Failed::Broken(_)));
+        removed?;
         self.close_sessions(&of_users, Wait::Always).await
     }
 
@@ -227,6 +232,14 @@ fn disable_login(users: &[EndedUser]) -> String {
     do_block(&variables, include_str!("sql/disable_login.sql"))
 }
 
+fn finish_logins(users: &[EndedUser]) -> String {
+    let variables = [
+        array_variable("names", "name", names(users)),
+        variable("wait_max", "interval", format!("{LOGIN_WAIT_MS} ms")),
+    ];
+    do_block(&variables, include_str!("sql/finish_logins.sql"))
+}
+
 /// Returns a statement that signals sessions to exit, and fails if the admin may not signal all of them.
 fn terminate(pids: &[String]) -> String {
     let script = format!(
@@ -290,19 +303,27 @@ RAISE EXCEPTION 'revocation_statements must drop the user or set NOLOGIN'; END I
     text
 }
 
-/// Removes plain `COMMIT` statements, which would commit the admin's membership in the user. The statements around
-/// them commit together at the end. Other forms of commit fail while the admin is a member.
+/// Removes plain `COMMIT` and `END` statements, which would commit the admin's membership in the user. The statements
+/// around them commit together at the end. Other forms of commit fail while the admin is a member.
 fn without_commit(statements: &str) -> String {
-    let is_commit = |statement: &str| {
-        let words = statement.to_ascii_uppercase();
-        let words: Vec<_> = words.split_whitespace().collect();
-        matches!(words[..], ["COMMIT"] | ["COMMIT", "WORK" | "TRANSACTION"])
-    };
-    let kept: Vec<_> = statements
-        .split(';')
-        .filter(|statement| !is_commit(statement))
-        .collect();
-    kept.join(";")
+    let (mut quotes, mut dollars) = (0, 0);
+    let kept = statements.split(';').filter(|statement| {
+        let lines = statement
+            .lines()
+            .filter(|line| !line.trim_start().starts_with("--"));
+        let code = lines.collect::<Vec<_>>().join(" ").to_ascii_uppercase();
+        // Inside a string or a dollar-quoted body, END closes a block.
+        let is_quoted = quotes % 2 != 0 || dollars % 4 != 0;
+        quotes += code.matches('\'').count();
+        dollars += code.matches('$').count();
+        let words: Vec<_> = code.split_whitespace().collect();
+        is_quoted
+            || !matches!(
+                words[..],
+                ["COMMIT" | "END"] | ["COMMIT" | "END", "WORK" | "TRANSACTION"]
+            )
+    });
+    kept.collect::<Vec<_>>().join(";")
 }
 
 #[cfg(test)]
@@ -337,6 +358,11 @@ mod tests {
         for (given, expected) in [
             ("BEGIN; DROP ROLE a;\ncommit;", "BEGIN; DROP ROLE a;"),
             ("COMMIT  work", ""),
+            ("BEGIN; DROP ROLE a;\n-- done\nEND;", "BEGIN; DROP ROLE a;"),
+            (
+                "DO $$ BEGIN NULL; END; $$; END",
+                "DO $$ BEGIN NULL; END; $$",
+            ),
             (
                 "SELECT 'a;b'; SELECT commit()",
                 "SELECT 'a;b'; SELECT commit()",

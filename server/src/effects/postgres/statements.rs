@@ -44,7 +44,7 @@ fn check_in_time(commit_by: &str) -> String {
     do_block(
         &[variable("commit_by", "float8", commit_by)],
         "IF current_setting('tenure.transaction', true) IS DISTINCT FROM 'open' THEN
-RAISE EXCEPTION 'the statements must not end the transaction that they stand in'; END IF;
+RAISE EXCEPTION 'the statements must not end the transaction that they run in'; END IF;
 IF extract(epoch from clock_timestamp()) > commit_by THEN RAISE EXCEPTION 'it took too long'; END IF;",
     )
 }
@@ -62,7 +62,7 @@ RAISE EXCEPTION 'there is a user of this name already' USING ERRCODE = '{EXISTS}
     );
     // An admin that creates users through a function may not be allowed to comment on them.
     let after = "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = username) THEN
-RAISE EXCEPTION 'the statements made no user of exactly the given name: it has to stand in double quotes'; END IF;
+RAISE EXCEPTION 'the statements created no user with exactly the given name: put it in double quotes'; END IF;
 BEGIN EXECUTE format('COMMENT ON ROLE %I IS %L', username,
 concat_ws(' ', shobj_description((SELECT oid FROM pg_roles WHERE rolname = username), 'pg_authid'), mark));
 EXCEPTION WHEN insufficient_privilege THEN NULL; END;";
