@@ -55,7 +55,7 @@ fn parse(value: &Value, max: u32) -> Result<Mode, String> {
     let bits = bits.ok_or_else(invalid)?;
     let mode = match (bits, octal) {
         // As decimals, these would be unusual modes. Those from 512 on would set the sticky bit.
-        (400 | 440 | 444 | 512..=777, Some(octal)) if octal != bits => Mode {
+        (400 | 440 | 444 | 512..=7777, Some(octal)) if octal != bits => Mode {
             bits: octal,
             lacks_zero: true,
         },
