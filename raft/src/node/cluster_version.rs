@@ -157,13 +157,16 @@ impl Node {
         }
     }
 
-    /// Returns whether another node leads and is known to support fewer cluster versions than this
-    /// one.
+    /// Returns whether the leader may support fewer cluster versions than this node. Without a recent
+    /// report from the leader, it may.
     pub fn leader_runs_older_release(&self) -> bool {
+        let Some(core) = self.core() else {
+            return false;
+        };
         let leader = self.shared.leadership.borrow().leader;
-        let sample = self.core().zip(leader);
-        let sample = sample.and_then(|(core, id)| self.recent_sample(core, id));
-        sample.is_some_and(|sample| announced(sample.supported_cluster_version) < CLUSTER_VERSION)
+        let sample = leader.and_then(|id| self.recent_sample(core, id));
+        core.state.cluster_version() < CLUSTER_VERSION
+            && sample.is_none_or(|peer| announced(peer.supported_cluster_version) < CLUSTER_VERSION)
     }
 }
 

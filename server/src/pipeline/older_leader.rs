@@ -13,10 +13,10 @@ use tenure_core::{
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::{AnyCall, CallParameters, Context, Pipeline, Scope};
+use super::{AnyCall, CallParameters, Context, Pipeline, Scope, UnauthenticatedScope};
 use crate::error::Error;
 
-/// How long the standby waits for a current state before it plans on its own.
+/// How long the standby waits for a current state before it falls back to its local state.
 const READ_WAIT: Duration = Duration::from_secs(1);
 
 /// The response of every release to a forwarded method that it does not know.
@@ -55,8 +55,16 @@ impl Pipeline {
             wrap_ttl: context.wrap.as_ref().map(|wrap| wrap.ttl),
             ..pinned.context(&view, &keys, &bounds, &parameters, context.address())
         };
-        let caller = token::identify(token_context, context.token()?)?;
         let answers = self.external_work.answers();
+        let unauthenticated = UnauthenticatedScope {
+            context: token_context,
+            token: context.token().ok(),
+            answers: &answers,
+        };
+        if let Some(planned) = call.plan_unauthenticated(&unauthenticated) {
+            return planned.map(drop);
+        }
+        let caller = token::identify(token_context, context.token()?)?;
         let permitted = call.authorize(Scope {
             context: token_context,
             caller: &caller,
