@@ -14,7 +14,7 @@ use tenure_core::{
     state::{Keyrings, read_plain},
 };
 use tenure_raft::{
-    node::{ChallengeSolver, JoinCredential, JoinError, Node},
+    node::{ChallengeSolver, JoinCredential, JoinError, Node, Quorum},
     reads::Consistency,
 };
 use tokio::{
@@ -55,6 +55,14 @@ impl Sealer {
             // Shares are judged against the current keys, if a leader can be reached.
             let deadline = Instant::now() + CATCH_UP_WAIT;
             is_current = self.node.read(Consistency::Quorum, deadline).await.is_ok();
+            // A node that is still catching up may hold the keyring from before a rekey.
+            if !is_current
+                && self.node.quorum() == Quorum::Held
+                && self.keys_of_state(&root).is_err()
+            {
+                self.catch_up_after_join().await?;
+                is_current = true;
+            }
         } else {
             let candidate = self.candidate().ok_or_else(Error::not_initialized)?;
             let solver = SharesSolver::new(&root).map_err(|_| wrong_shares())?;

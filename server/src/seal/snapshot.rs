@@ -64,6 +64,10 @@ impl Sealer {
                 Err(error) => error,
             },
         };
+        // A provider that fails for this cluster's own key is down; the snapshot may be fine.
+        if let Some((_, current)) = self.root_key()? {
+            open_stored(provider, &current).await?;
+        }
         let kind = provider.kind();
         Err(rejected(format!(
             "this cluster's seal {kind:?} cannot decrypt the root key of the snapshot, which also \

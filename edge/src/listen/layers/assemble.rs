@@ -72,7 +72,8 @@ impl Step for AssembleMessages {
             request = request.map(|body| read_ahead(body, share, self.metrics.clone()));
         }
         // A unary message outlives its body, so this clone keeps it charged until the response.
-        let share = self.bodies.share(client);
+        let share = request.extensions_mut().remove::<Share>();
+        let share = share.unwrap_or_else(|| self.bodies.share(client));
         let request = request.map(|body| {
             let reader = MessageReader {
                 body,

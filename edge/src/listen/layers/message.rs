@@ -46,7 +46,7 @@ impl LimitMessages {
 }
 
 impl Step for LimitMessages {
-    async fn run<N: Next>(&self, request: Request<Body>, next: &N) -> Response<Body> {
+    async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
         if Protocol::of(&request) == Protocol::Http && brings_file(&request) {
             // Never held: its pieces go on as they come.
             return next.take(request).await;
@@ -59,6 +59,8 @@ impl Step for LimitMessages {
         }
         // The message outlives its body: the call holds its share until the head of the answer.
         let share = self.share(&request);
+        // Decompression charges the same share, so that a message is not counted twice.
+        request.extensions_mut().insert(share.clone());
         let limited = |inner| Limited {
             inner,
             size: UnarySize::new(self.message_bytes_max),

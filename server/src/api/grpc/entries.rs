@@ -40,7 +40,13 @@ fn count(
     depth: usize,
     entries: &mut usize,
 ) -> Result<(), Error> {
-    let malformed = || Error::invalid_argument("the message can't be decoded");
+    let malformed = || {
+        Error::new(
+            tonic::Code::InvalidArgument,
+            "MALFORMED_MESSAGE",
+            "the message can't be decoded",
+        )
+    };
     if depth > DEPTH_MAX {
         return Err(malformed());
     }

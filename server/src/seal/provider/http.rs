@@ -55,10 +55,11 @@ fn errors_in(body: &[u8], secrets: [&str; 2]) -> String {
     })
 }
 
-/// Posts `body` to `/v1/<path>` and returns the body of a successful response. `secret` is a part
+/// Sends `body` to `/v1/<path>` and returns the body of a successful response. `secret` is a part
 /// of `body` that must not appear in an error.
-pub async fn post(
+pub async fn send(
     to: &TransitSeal,
+    method: Method,
     path: &str,
     body: Zeroizing<Vec<u8>>,
     secret: &str,
@@ -67,7 +68,7 @@ pub async fn post(
     let name = format!("{}:{}", at.host(), at.port());
     let host = at.host().trim_start_matches('[').trim_end_matches(']');
     let token = to.token.text().map_err(HttpError::Token)?;
-    let request = request(to, path, &name, token.expose(), body)?;
+    let request = request(to, method, path, &name, token.expose(), body)?;
     let tls = match to.address.is_tls() {
         false => None,
         true => {
@@ -98,6 +99,7 @@ pub async fn post(
 
 fn request(
     to: &TransitSeal,
+    method: Method,
     path: &str,
     host: &str,
     token: &str,
@@ -108,7 +110,7 @@ fn request(
         .map_err(|_| HttpError::Token("it holds characters that no token has".to_owned()))?;
     token.set_sensitive(true);
     let mut request = Request::builder()
-        .method(Method::POST)
+        .method(method)
         .uri(format!("/v1/{path}"))
         .header(header::HOST, host)
         .header(header::CONTENT_TYPE, "application/json")

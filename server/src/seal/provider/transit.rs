@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use ::http::StatusCode;
+use ::http::{Method, StatusCode};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tenure_core::{barrier::RootKey, state::StoredRootKey};
@@ -123,7 +123,7 @@ impl Transit {
         let path = format!("{mount}/{operation}/{key}");
         let mut body = Zeroizing::new(Vec::with_capacity(QUESTION_BYTES));
         serde_json::to_writer(&mut *body, request).map_err(failed)?;
-        let response = http::post(&self.config, &path, body, secret).await;
+        let response = http::send(&self.config, Method::POST, &path, body, secret).await;
         parse(&response.map_err(|error| failed(format!("{path}: {error}")))?)
     }
 
@@ -135,14 +135,18 @@ impl Transit {
         Ok(response.data.ciphertext.into_bytes())
     }
 
-    async fn call_token(&self, operation: &str) -> Result<Zeroizing<Vec<u8>>, HttpError> {
+    async fn call_token(
+        &self,
+        method: Method,
+        operation: &str,
+    ) -> Result<Zeroizing<Vec<u8>>, HttpError> {
         let path = format!("auth/token/{operation}");
-        http::post(&self.config, &path, Zeroizing::new(b"{}".to_vec()), "").await
+        http::send(&self.config, method, &path, Zeroizing::default(), "").await
     }
 
     /// Renews the token and returns its new TTL, or `None` if the token is not renewable.
     async fn renew(&self) -> Result<Option<Duration>, ProviderError> {
-        let error = match self.call_token("renew-self").await {
+        let error = match self.call_token(Method::POST, "renew-self").await {
             Ok(response) => {
                 let seconds = parse::<Renewed>(&response)?.auth.lease_duration;
                 return Ok(Some(Duration::from_secs(seconds)));
@@ -151,7 +155,7 @@ impl Transit {
         };
         // Servers also report transient failures as 400, so look the token up to be sure.
         if matches!(error, HttpError::Status(StatusCode::BAD_REQUEST, _))
-            && let Ok(response) = self.call_token("lookup-self").await
+            && let Ok(response) = self.call_token(Method::GET, "lookup-self").await
             && !parse::<Lookup>(&response)?.data.renewable
         {
             return Ok(None);
