@@ -3,7 +3,7 @@ CARGO := .ci/cargo
 TENURE := "$${CARGO_TARGET_DIR:-target}/debug/tenure"
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-agent test test-unit test-liveness test-soak test-setup test-deploy test-proto docs lint fmt check build bench bench-quick conformance compare bench-failover \
+.PHONY: help demo demo-agent test test-unit test-upgrade test-postgres-18 test-liveness test-soak test-setup test-deploy test-proto docs lint fmt check build bench bench-quick conformance compare bench-failover \
 	bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
@@ -37,6 +37,12 @@ test-unit: ## the unit tests only; needs neither Python nor PostgreSQL
 test-setup:
 	.ci/setup --tests >/dev/null
 	.ci/test-tools
+
+test-upgrade: build ## a rolling upgrade from the previous release, which it builds, under writes
+	tests/upgrade/run
+
+test-postgres-18: ## the database tests on PostgreSQL 18; needs micromamba
+	tests/postgres-18
 
 test-liveness: ## 20 seeds of slow, hung and paused nodes, with safety and liveness checks
 	$(CARGO) build --locked --workspace --all-targets

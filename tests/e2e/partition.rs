@@ -117,8 +117,8 @@ fn a_leader_that_only_hears_or_only_speaks_serves_nothing() {
 }
 
 /// Two clients renew one token through a leader that was just cut off. The first one's entry waits
-/// for a quorum; the second is sent back for it, and can't plan again on what is not applied. It
-/// is told so when the leader knows that it leads nobody, not at its deadline.
+/// for a quorum; the second is sent back for it, and can't plan again on what is not applied. Both
+/// fail once the leader knows that it has lost its quorum, not at their deadline.
 ///
 /// Planted bug: after a conflict only the change, the sequencer's end and the deadline wake the
 /// call. Caught: both took all of it.

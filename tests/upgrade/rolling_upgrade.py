@@ -5,7 +5,9 @@ Usage: rolling_upgrade.py OLD_BINARY NEW_BINARY
 
 from __future__ import annotations
 
+import os
 import shutil
+import signal
 import sys
 import tempfile
 from pathlib import Path
@@ -63,12 +65,29 @@ class RollingUpgrade:
         self.check_raise_fails(node, "older release")
         self.make_active(node)
         self.verify("a new leader with old standbys")
+        self.check_no_lease_reads(node)
         self.check_gate(node)
         self.check_raise_fails(node, f"{self.members[0].name} supports only version {OLD_VERSION}")
         # The mount table is one record, which the new binary now writes for the old nodes.
         node.call("POST", "sys/mounts/kv1/tune", {"description": "tuned by the new binary"})
         self.join(self.old)
         self.verify("an old node joined under the new leader")
+
+    def check_no_lease_reads(self, leader: Node) -> None:
+        """Old voters promise no lease, so a new leader that is cut off must not serve any read."""
+        voters = [node.process for node in self.members if node is not leader and node.process]
+        for process in voters:
+            process.send_signal(signal.SIGSTOP)
+        try:
+            for process in voters:
+                os.waitid(os.P_PID, process.pid, os.WSTOPPED)
+            response = leader.request("GET", "auth/token/lookup-self")
+        finally:
+            for process in voters:
+                process.send_signal(signal.SIGCONT)
+        check(not response.ok, "a leader without a quorum served a read")
+        self.wait_until_healthy()
+        self.make_active(leader)
 
     def upgrade_all_nodes(self) -> None:
         self.replace_binaries(self.new)

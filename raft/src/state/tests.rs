@@ -498,8 +498,10 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
             .unwrap()
             .is_empty()
     );
-    // RocksDB acts on what the scan found at the next write.
-    apply(&mut machine, vec![one_put(3)]).await.unwrap();
+    // RocksDB requests the flush at the next write, and starts it at the one after.
+    for index in 3..6 {
+        apply(&mut machine, vec![one_put(index)]).await.unwrap();
+    }
 
     let generation = Arc::clone(state.view().unwrap().generation());
     let stored_rows = || {

@@ -152,7 +152,7 @@ fn no_service_loses_anything_by_sharing_an_agent() {
         leases(&bench, 3, ttl, "miss").await?;
         http.ask("POST", "sys/leases/revoke-prefix/app", "")
             .await?
-            .must_be(204)?;
+            .must_be(200)?;
         outlive(&bench, 3, ttl).await?;
 
         let root = bench.cluster.client()?;
