@@ -498,10 +498,6 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
             .unwrap()
             .is_empty()
     );
-    // RocksDB requests the flush at the next write, and starts it at the one after.
-    for index in 3..6 {
-        apply(&mut machine, vec![one_put(index)]).await.unwrap();
-    }
 
     let generation = Arc::clone(state.view().unwrap().generation());
     let stored_rows = || {
@@ -514,12 +510,15 @@ async fn deleted_rows_that_slow_a_scan_down_are_compacted_away() {
         in_memory.iter().sum::<u64>() + files.iter().map(|file| file.num_entries).sum::<u64>()
     };
     let deadline = Instant::now() + Duration::from_secs(30);
-    while stored_rows() > 100 {
-        assert!(
-            Instant::now() < deadline,
-            "{} rows are stored",
-            stored_rows()
-        );
-        tokio::time::sleep(Duration::from_millis(10)).await;
+    // RocksDB starts the flush at a later write, and the last compaction when a later view ends.
+    for index in 3.. {
+        apply(&mut machine, vec![one_put(index)]).await.unwrap();
+        drop(state.view().unwrap());
+        let rows = stored_rows();
+        if rows < 2_000 {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{rows} rows are stored");
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -38,7 +38,14 @@ fn membership_in_a_leased_user_is_never_committed() {
                     "SELECT 1; COMMIT; SELECT 1 / 0".to_owned(),
                     Some("division by zero"),
                 ),
-                ("SELECT 1; END".to_owned(), Some("must not commit")),
+                (
+                    "SELECT 1; END; SELECT 1 / 0".to_owned(),
+                    Some("division by zero"),
+                ),
+                (
+                    "SELECT 1; COMMIT AND NO CHAIN".to_owned(),
+                    Some("must not commit"),
+                ),
             ] {
                 db.database.sql("GRANT app TO admin")?;
                 db.role("analyst", "SELECT enrol('{{name}}')", &revocation)

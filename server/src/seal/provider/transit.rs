@@ -141,7 +141,9 @@ impl Transit {
         operation: &str,
     ) -> Result<Zeroizing<Vec<u8>>, HttpError> {
         let path = format!("auth/token/{operation}");
-        http::send(&self.config, method, &path, Zeroizing::default(), "").await
+        let body: &[u8] = if method == Method::GET { b"" } else { b"{}" };
+        let body = Zeroizing::new(body.to_vec());
+        http::send(&self.config, method, &path, body, "").await
     }
 
     /// Renews the token and returns its new TTL, or `None` if the token is not renewable.
