@@ -20,6 +20,8 @@ use crate::{
 
 /// Most bytes of ids from standard input.
 const IDS_BYTES_MAX: u64 = 32 << 20;
+/// How long to retry interrupted requests before any server has responded.
+const FIRST_RESPONSE_WITHIN: Duration = Duration::from_secs(15);
 
 /// Flags of `tenure lease keep-alive`.
 #[derive(Args, Clone, Debug)]
@@ -86,15 +88,18 @@ async fn keep(
     format: Format,
     context: &mut Context<'_>,
 ) -> Result<u8, Failure> {
-    let mut answered = false;
+    let (began, mut answered) = (Instant::now(), false);
     while !left.is_empty() {
         let (kept, news) = renewer.next().await;
         match &news {
-            // Nobody has ever answered: the address or the certificate is wrong.
             RenewalEvent::Failing { error, .. }
                 if !answered && error.kind() != ErrorKind::Server =>
             {
-                return Err(Failure::call("renewing", error));
+                if is_misconfigured(error.kind(), began.elapsed()) {
+                    return Err(Failure::call("renewing", error));
+                }
+                show(&kept, &news, format, context)?;
+                continue;
             }
             RenewalEvent::Gone { .. } => drop(left.remove(&kept)),
             RenewalEvent::NotRenewable { ends_at: None } => drop(left.remove(&kept)),
@@ -104,6 +109,12 @@ async fn keep(
         show(&kept, &news, format, context)?;
     }
     Err(Failure::nothing("Nothing is left to be kept alive"))
+}
+
+/// Returns whether a failure before the first response points to a wrong address or certificate.
+/// A request that was sent and then interrupted may only have met a node that just failed.
+fn is_misconfigured(kind: ErrorKind, waited: Duration) -> bool {
+    !matches!(kind, ErrorKind::Transport | ErrorKind::Deadline) || waited >= FIRST_RESPONSE_WITHIN
 }
 
 fn show(
@@ -183,4 +194,18 @@ async fn ids(arguments: &[String]) -> Result<BTreeSet<String>, Failure> {
         ids.extend(text.split_whitespace().map(|id| path(id).to_owned()));
     }
     Ok(ids)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failover_during_the_first_renewal_is_retried_for_a_limited_time() {
+        for kind in [ErrorKind::Transport, ErrorKind::Deadline] {
+            assert!(!is_misconfigured(kind, Duration::from_secs(3)));
+            assert!(is_misconfigured(kind, FIRST_RESPONSE_WITHIN));
+        }
+        assert!(is_misconfigured(ErrorKind::Connect, Duration::ZERO));
+    }
 }
