@@ -13,7 +13,7 @@ use crate::{ALL, ensure, make, seconds, start, text, wish};
 
 /// How long a healthy majority may take to serve. The guarantee is five seconds; the rest is for
 /// other tests on the same cores.
-const SERVES_WITHIN: Duration = Duration::from_secs(20);
+pub const SERVES_WITHIN: Duration = Duration::from_secs(20);
 /// TTL of the token and the lease that a client keeps renewing.
 const TTL_SECONDS: i64 = 20;
 
