@@ -139,8 +139,12 @@ impl Client {
     }
 }
 
+/// Fewer operations than this prove nothing.
+const OPERATIONS_MIN: u64 = 2_000;
+
 struct Clients {
     stop: Arc<AtomicBool>,
+    recorded: Arc<AtomicU64>,
     threads: Vec<thread::JoinHandle<Histories>>,
 }
 
@@ -178,7 +182,11 @@ fn start_clients(
             })
         })
         .collect();
-    Clients { stop, threads }
+    Clients {
+        stop,
+        recorded,
+        threads,
+    }
 }
 
 impl Clients {
@@ -217,7 +225,10 @@ fn reads_are_linearizable_under_faults() {
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let clients = start_clients(&cluster, &["get", "getri"], &mut random);
     let end = Instant::now() + Duration::from_secs(20 * scale() as u64);
-    while Instant::now() < end {
+    // A slow machine needs longer to record enough operations.
+    let give_up = end + Duration::from_secs(120);
+    let has_too_few = || clients.recorded.load(Ordering::Relaxed) <= OPERATIONS_MIN;
+    while Instant::now() < end || (has_too_few() && Instant::now() < give_up) {
         let leader = cluster.wait_active();
         let other = (leader + 1 + random.below(2) as usize) % 3;
         let what = random.below(5);
@@ -253,7 +264,10 @@ fn reads_are_linearizable_under_faults() {
         "{} histories, {operations} operations",
         histories.len()
     ));
-    assert!(operations > 2_000, "too few operations to prove anything");
+    assert!(
+        operations as u64 > OPERATIONS_MIN,
+        "too few operations to prove anything"
+    );
     if let Err(found) = judge(&histories) {
         let path = scenario.dir().join("history.txt");
         std::fs::write(&path, &found).unwrap();
