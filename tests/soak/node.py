@@ -12,6 +12,10 @@ from pathlib import Path
 WAIT_SECONDS = 60
 
 # The smallest thresholds, so that snapshots and purges begin within the first days.
+FREQUENT_SNAPSHOTS = """
+  snapshot_threshold_bytes = 1048576
+  trailing_logs            = 100
+"""
 CONFIG = """
 listener "tcp" {{
   address         = "127.0.0.1:{api}"
@@ -19,10 +23,9 @@ listener "tcp" {{
   tls_disable     = true
 }}
 storage "raft" {{
-  path                     = "{data}"
-  node_id                  = "soak"
-  snapshot_threshold_bytes = 1048576
-  trailing_logs            = 100
+  path    = "{data}"
+  node_id = "soak"
+  {storage}
 }}
 api_addr     = "http://127.0.0.1:{api}"
 cluster_addr = "127.0.0.1:{peer}"
@@ -45,13 +48,13 @@ def free_ports():
 
 
 class Node:
-    def __init__(self, binary, directory):
+    def __init__(self, binary, directory, storage):
         self.binary, self.directory = binary, directory
         self.port, peer = free_ports()
         self.process = self.key = self.root = None
         self.skipped = self.requests = 0
         self.stopped_cpu_seconds = 0.0
-        config = CONFIG.format(api=self.port, peer=peer, data=directory / "data")
+        config = CONFIG.format(api=self.port, peer=peer, data=directory / "data", storage=storage)
         (directory / "server.hcl").write_text(config)
         (directory / "skipped").write_bytes(bytes(8))
         source = Path(__file__).with_name("skip.c")
