@@ -6,6 +6,7 @@ use std::{
     io::{self, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
     path::Path,
+    thread::JoinHandle,
 };
 
 use crate::node::DiskSpace;
@@ -123,20 +124,18 @@ pub fn remove_dir_if_there(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Runs clean-up on a thread of its own: closing a database or unlinking gigabytes would
-/// hold up the task that happened to drop the last handle. What fails is left for the next
-/// start, which removes all that it doesn't know.
-pub fn clean_up_in_background(work: impl FnOnce() -> io::Result<()> + Send + 'static) {
+/// Runs cleanup on a new thread, because closing a database or unlinking gigabytes would block the
+/// task that dropped the last handle. After a failure, the next start removes the leftover files.
+pub fn clean_up_in_background(
+    work: impl FnOnce() -> io::Result<()> + Send + 'static,
+) -> Option<JoinHandle<()>> {
+    let report = |error: io::Error| {
+        tracing::warn!(%error, "failed to remove obsolete files; the next start removes them");
+    };
     let spawned = std::thread::Builder::new()
         .name("raft-clean-up".into())
-        .spawn(|| {
-            if let Err(error) = work() {
-                tracing::warn!(%error, "clean-up failed; the next start removes what is left");
-            }
-        });
-    if let Err(error) = spawned {
-        tracing::warn!(%error, "no thread for clean-up; the next start removes what is left");
-    }
+        .spawn(move || work().unwrap_or_else(report));
+    spawned.map_err(report).ok()
 }
 
 /// Names in a directory, sorted; names that aren't UTF-8 are none of ours and left out.

@@ -13,7 +13,7 @@ use prost::Message;
 use rocksdb::{Cache, DB};
 use tenure_proto::internal;
 
-use super::{AppliedInfo, StateError, keys};
+use super::{AppliedInfo, Closer, StateError, keys};
 use crate::{
     codec::{self, CodecError},
     files,
@@ -48,6 +48,7 @@ pub(crate) struct Generation {
     db: Option<DB>,
     ended: AtomicBool,
     rows_read: RowsRead,
+    closer: Closer,
 }
 
 impl Generation {
@@ -58,6 +59,7 @@ impl Generation {
         cache: &Cache,
         cluster_id: &[u8; 16],
         rows_read: RowsRead,
+        closer: Closer,
     ) -> Result<Self, StateError> {
         files::create_private_dir(&dir)?;
         let db = DB::open(&rocks::state_options(cache)?, &dir)?;
@@ -78,6 +80,7 @@ impl Generation {
             db: Some(db),
             ended: AtomicBool::new(false),
             rows_read,
+            closer,
         })
     }
 
@@ -122,7 +125,7 @@ impl Drop for Generation {
         }
         if let Some(db) = self.db.take() {
             let dir = std::mem::take(&mut self.dir);
-            files::clean_up_in_background(move || {
+            self.closer.spawn(move || {
                 db.cancel_all_background_work(true);
                 drop(db);
                 files::remove_dir_if_there(&dir)

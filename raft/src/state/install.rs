@@ -95,6 +95,7 @@ fn prepare(
         &inner.cache,
         &inner.cluster_id,
         inner.rows_read.clone(),
+        inner.closer.clone(),
     )?;
     let membership = generation::read_membership(new.db()?)?;
     let view = View::pin(Arc::new(new))?;

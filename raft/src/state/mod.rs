@@ -9,6 +9,7 @@
 //! - [`open`], [`install`]: which generation is current, across crashes.
 
 mod apply;
+mod closer;
 mod generation;
 mod install;
 mod machine;
@@ -30,6 +31,7 @@ use rocksdb::Cache;
 use thiserror::Error;
 use tokio::sync::watch;
 
+use self::closer::Closer;
 pub(crate) use self::generation::{AppliedRecord, Generation, RowsRead, inspect, read_applied};
 pub use self::machine::{SnapshotBuilder, StateMachine};
 use crate::{
@@ -188,6 +190,7 @@ struct Inner {
     cache: Cache,
     /// Counted over the generations.
     rows_read: RowsRead,
+    closer: Closer,
     observer: Arc<dyn ApplyObserver>,
     /// The state as it is published: always at the end of a batch, after its observers ran.
     current: ArcSwap<View>,

@@ -9,7 +9,9 @@ use arc_swap::ArcSwap;
 use rocksdb::Cache;
 use tokio::sync::watch;
 
-use super::{ApplyObserver, Dirs, Generation, Inner, RowsRead, State, StateError, generation};
+use super::{
+    ApplyObserver, Closer, Dirs, Generation, Inner, RowsRead, State, StateError, generation,
+};
 use crate::{files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
 
 /// Names the current generation.
@@ -44,7 +46,15 @@ impl State {
         let cache = Cache::new_lru_cache(STATE_CACHE_BYTES);
         let dir = dirs.state.join(generation_name(number));
         let rows_read = RowsRead::default();
-        let generation = Generation::open(dir, number, &cache, &cluster_id, rows_read.clone())?;
+        let closer = Closer::default();
+        let generation = Generation::open(
+            dir,
+            number,
+            &cache,
+            &cluster_id,
+            rows_read.clone(),
+            closer.clone(),
+        )?;
         let generation = Arc::new(generation);
         // After the state has proved to be this cluster's.
         let kept = snapshot::keep_newest(&dirs.snapshots, &cluster_id)?;
@@ -58,6 +68,7 @@ impl State {
                 cluster_id,
                 cache,
                 rows_read,
+                closer,
                 observer,
                 membership: Mutex::new(membership),
                 snapshot: Mutex::new(kept),

@@ -100,6 +100,7 @@ fn prepare(
         &inner.cache,
         &inner.cluster_id,
         inner.rows_read.clone(),
+        inner.closer.clone(),
     )?;
     if !tables.is_empty() {
         let mut options = IngestExternalFileOptions::default();

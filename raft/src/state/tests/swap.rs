@@ -264,3 +264,21 @@ async fn a_backup_of_nothing_restores_nothing() {
     let rows = rows(&state);
     assert_eq!(rows.len(), 1, "what the entry wrote on top");
 }
+
+#[tokio::test]
+async fn dropping_the_state_waits_until_a_replaced_database_is_closed() {
+    let dir = TempDir::new().unwrap();
+    let (state, mut machine, _) = open(dir.path());
+    apply(&mut machine, vec![one_put(1)]).await.unwrap();
+    let backup = saved(&state).await;
+    // This view holds the first generation, so its cleanup starts only with the drop below.
+    let view = state.view().unwrap();
+    let replaced = dir
+        .path()
+        .join("state")
+        .join(super::super::open::generation_name(state.generation()));
+    apply(&mut machine, restoring(&backup, 2, 3)).await.unwrap();
+    assert!(replaced.exists());
+    drop((state, machine, view));
+    assert!(!replaced.exists());
+}
