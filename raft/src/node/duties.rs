@@ -38,7 +38,7 @@ const YIELD_EVERY: Duration = Duration::from_secs(60);
 impl Node {
     /// Starts the duties; they end with the node.
     pub(super) fn start_duties(&self) {
-        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 10] = [
+        let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 11] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
             |node| Box::pin(async move { node.watchdog().await }),
             |node| Box::pin(async move { node.watch_for_duplicate().await }),
@@ -48,6 +48,7 @@ impl Node {
             |node| Box::pin(async move { node.look_for_members().await }),
             |node| Box::pin(async move { node.look_at_disk().await }),
             |node| Box::pin(async move { node.follow_connections().await }),
+            |node| Box::pin(async move { node.replace_resigned_leader().await }),
             |node| Box::pin(async move { node.tick().await }),
         ];
         for task in tasks {
@@ -116,22 +117,42 @@ impl Node {
                 Err(RecvError::Lagged(_)) => continue,
                 Err(RecvError::Closed) => return,
             };
+            self.stand_after_lease(core, lost).await;
+        }
+    }
+
+    /// Starts the election early when the leader reports that it no longer leads.
+    async fn replace_resigned_leader(self) {
+        let Some(core) = self.core() else { return };
+        loop {
+            tokio::time::sleep(TICK).await;
             let leader = core.raft.server_metrics().borrow_watched().current_leader;
-            let own = core.identity.node_id;
-            let voters = core.voters();
-            if leader != Some(lost) || lost == own || !voters.contains(&own) {
-                continue;
+            let sample = leader.and_then(|id| Some((id, self.recent_sample(core, id)?)));
+            if let Some((leader, sample)) = sample
+                && sample.leads == Some(false)
+            {
+                self.stand_after_lease(core, leader).await;
             }
-            let rank = voters
-                .iter()
-                .filter(|id| **id < own && **id != lost)
-                .count();
-            let wait = self.shared.config.timing.lease() + STAND_FIRST + STAND_APART * rank as u32;
-            tokio::time::sleep(wait).await;
-            let still = core.raft.server_metrics().borrow_watched().current_leader;
-            if still == Some(lost) && self.may_stand(core) {
-                let _ = core.raft.trigger().elect(true).await;
-            }
+        }
+    }
+
+    /// If `lost` is the leader, waits out its lease and starts a pre-vote. openraft skips the
+    /// pre-vote if the leader has renewed the lease in the meantime.
+    async fn stand_after_lease(&self, core: &Core, lost: NodeId) {
+        let leader = || core.raft.server_metrics().borrow_watched().current_leader;
+        let own = core.identity.node_id;
+        let voters = core.voters();
+        if leader() != Some(lost) || lost == own || !voters.contains(&own) {
+            return;
+        }
+        let rank = voters
+            .iter()
+            .filter(|id| **id < own && **id != lost)
+            .count();
+        let wait = self.shared.config.timing.lease() + STAND_FIRST + STAND_APART * rank as u32;
+        tokio::time::sleep(wait).await;
+        if leader() == Some(lost) && self.may_stand(core) {
+            let _ = core.raft.trigger().elect(true).await;
         }
     }
 

@@ -11,9 +11,13 @@ use tenure_tests::{Process, Scenario};
 
 use crate::{ALL, ensure, make, seconds, start, text, wish};
 
-/// How long a healthy majority may take to serve. The guarantee is five seconds; the rest is for
-/// other tests on the same cores.
+/// How long a healthy majority may take to serve. The guarantee is five seconds, which a test that
+/// runs alone checks. The rest is for other tests on the same cores.
 pub const SERVES_WITHIN: Duration = Duration::from_secs(20);
+/// Longer than any read lease or election timeout.
+const IDLE_PERIOD: Duration = Duration::from_secs(4);
+/// Shorter than the interval between renewals, which would confirm the leader like any write.
+const IDLE_READ_WITHIN: Duration = Duration::from_secs(5);
 /// TTL of the token and the lease that a client keeps renewing.
 const TTL_SECONDS: i64 = 20;
 
@@ -21,6 +25,8 @@ const TTL_SECONDS: i64 = 20;
 pub struct Checker<'a> {
     pub scenario: &'a Scenario,
     pub cluster: ServerCluster,
+    /// When a node first served during the latest call of [`Self::serves`].
+    pub first_served: Instant,
     traffic: Traffic,
     token: Secret,
     lease: String,
@@ -63,6 +69,7 @@ impl<'a> Checker<'a> {
         Ok(Self {
             _renewer: Process::spawn(command, &scenario.logs(), "renewer").map_err(text)?,
             traffic: Traffic::paced(&cluster, &ALL, 2, Duration::from_millis(50))?,
+            first_served: Instant::now(),
             scenario,
             cluster,
             token,
@@ -71,7 +78,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks that each of `nodes` is ready, and writes and reads back a secret of `bytes` there.
-    pub async fn serves(&self, nodes: &[usize], bytes: usize) -> Outcome<()> {
+    pub async fn serves(&mut self, nodes: &[usize], bytes: usize) -> Outcome<()> {
         let began = Instant::now();
         for index in nodes {
             let client = self
@@ -83,6 +90,9 @@ impl<'a> Checker<'a> {
                 round_trip(&client, bytes).await
             })
             .await?;
+            if nodes.first() == Some(index) {
+                self.first_served = Instant::now();
+            }
             self.scenario
                 .say(format!("{what} after {} ms", began.elapsed().as_millis()));
         }
@@ -90,6 +100,25 @@ impl<'a> Checker<'a> {
             let node = self.cluster.node(*index)?;
             node.wait_health("tenure.ready", Health::Serving).await?;
         }
+        Ok(())
+    }
+
+    /// Checks that every node serves reads while nothing is written. Only responses to heartbeats
+    /// confirm the leader then.
+    pub async fn serves_while_idle(&self) -> Outcome<()> {
+        self.traffic.set_suspended(true);
+        let began = Instant::now();
+        while began.elapsed() < IDLE_PERIOD {
+            for index in ALL {
+                let client = self
+                    .cluster
+                    .root_at(index)?
+                    .with_retry_window(Duration::ZERO);
+                let what = format!("idle node {index} serves a read");
+                until(&what, IDLE_READ_WITHIN, async || client.lookup_self().await).await?;
+            }
+        }
+        self.traffic.set_suspended(false);
         Ok(())
     }
 

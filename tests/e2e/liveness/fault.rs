@@ -1,6 +1,6 @@
 //! The faults, and what the cluster must do during each.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tenure_tests::server_cluster::{Link, Outcome, SOON, until};
 
@@ -61,8 +61,9 @@ impl Fault {
         }
     }
 
-    /// Applies the fault, checks that the healthy nodes serve, and repairs it.
-    pub async fn survive(self, checker: &mut Checker<'_>, target: Target) -> Outcome<()> {
+    /// Applies the fault, checks that the healthy nodes serve, and repairs it. For the faults that
+    /// stop a leader, returns how long it took until a node served again.
+    pub async fn survive(self, checker: &mut Checker<'_>, target: Target) -> Outcome<Duration> {
         let leader = checker.cluster.wait_active().await?;
         let victims = match target {
             Target::Leader => vec![leader],
@@ -75,10 +76,13 @@ impl Fault {
             cluster.hardware(*index)?.set_link(link);
             cluster.hardware(*index)?.set_sync_delay(sync_delay);
         }
+        let mut began = Instant::now();
         match self {
-            Self::Latency | Self::SlowDisk => {
-                serve_elect_and_catch_up(checker, leader, SMALL_BYTES).await?
+            Self::Latency => {
+                checker.serves_while_idle().await?;
+                serve_elect_and_catch_up(checker, leader, SMALL_BYTES).await?;
             }
+            Self::SlowDisk => serve_elect_and_catch_up(checker, leader, SMALL_BYTES).await?,
             Self::Bandwidth => serve_elect_and_catch_up(checker, leader, LARGE_BYTES).await?,
             Self::HungDisk => {
                 has_problem(cluster, victim, "disk_stalled").await?;
@@ -114,14 +118,16 @@ impl Fault {
                 let client = cluster.client()?;
                 until("a step-down", SOON, async || client.step_down().await).await?;
             }
-            Self::FailedTransfer => fail_a_transfer(checker, leader).await?,
+            Self::FailedTransfer => began = fail_a_transfer(checker, leader).await?,
         }
+        let outage = checker.first_served.saturating_duration_since(began);
         for index in victims {
             let hardware = checker.cluster.hardware(index)?;
             hardware.set_link(Link::default());
             hardware.set_sync_delay(Duration::ZERO);
         }
-        checker.serves(&ALL, SMALL_BYTES).await
+        checker.serves(&ALL, SMALL_BYTES).await?;
+        Ok(outage)
     }
 
     fn hardware(self) -> (Link, Duration) {
@@ -157,7 +163,8 @@ async fn serve_elect_and_catch_up(
     checker.serves(&[leader], SMALL_BYTES).await
 }
 
-async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<()> {
+/// Returns when the target of the transfer died.
+async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<Instant> {
     let ([dead, sealed], cluster) = (others(leader), &mut checker.cluster);
     cluster.restart(sealed).await?;
     let name = cluster.node(sealed)?.name.clone();
@@ -188,9 +195,11 @@ async fn fail_a_transfer(checker: &mut Checker<'_>, leader: usize) -> Outcome<()
     })
     .await?;
     cluster.node_mut(dead)?.kill();
+    let killed = Instant::now();
     cluster.hardware(dead)?.set_link(Link::default());
     checker.serves(&[leader], SMALL_BYTES).await?;
     checker.cluster.restart(dead).await?;
     checker.cluster.unseal(dead).await?;
-    checker.cluster.unseal(sealed).await
+    checker.cluster.unseal(sealed).await?;
+    Ok(killed)
 }

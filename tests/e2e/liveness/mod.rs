@@ -3,14 +3,14 @@
 mod check;
 mod fault;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tenure_tests::server_cluster::{Link, Outcome, SOON, ServerOptions, until};
 use tenure_tests::{Random, Scenario};
 
-use self::check::{Checker, SERVES_WITHIN, has_problem};
+use self::check::{Checker, has_problem};
 use self::fault::{Fault, HANG, Target};
-use crate::{ALL, ensure, make, run, start, text, wish};
+use crate::{ensure, make, run, start, text, wish};
 
 /// Applies each fault in turn to one cluster, and checks liveness during it and safety at the end.
 async fn survive(scenario: &Scenario, rounds: &[(Fault, Target)]) -> Outcome<()> {
@@ -30,32 +30,6 @@ fn a_slow_link_serves_and_elects() {
             (Fault::Latency, Target::All),
         ];
         survive(scenario, &rounds).await
-    });
-}
-
-/// Without writes, only responses to heartbeats confirm the leader, so this test has no background writer.
-#[test]
-fn an_idle_cluster_serves_on_a_slow_link() {
-    run("liveness::an_idle_cluster", async |scenario| {
-        let options = ServerOptions {
-            slow_hardware: true,
-            ..ServerOptions::new(3)?
-        };
-        let mut cluster = start(scenario, options).await?;
-        let leader = cluster.wait_active().await?;
-        cluster.hardware(leader)?.set_link(Link {
-            round_trip: Duration::from_millis(100),
-            ..Link::default()
-        });
-        // Read for longer than any read lease or election timeout.
-        let began = Instant::now();
-        while began.elapsed() < Duration::from_secs(4) {
-            for index in ALL {
-                let client = cluster.root_at(index)?.with_retry_window(Duration::ZERO);
-                until("a read", SERVES_WITHIN, async || client.lookup_self().await).await?;
-            }
-        }
-        cluster.wait_writable(SERVES_WITHIN).await
     });
 }
 
@@ -91,6 +65,25 @@ fn a_leader_that_moves_no_data_is_replaced() {
 fn a_leader_recovers_from_a_failed_transfer() {
     run("liveness::a_leader_recovers", async |scenario| {
         survive(scenario, &[(Fault::FailedTransfer, Target::Leader)]).await
+    });
+}
+
+#[test]
+#[ignore = "make test-liveness"]
+fn a_failed_leader_causes_an_outage_of_at_most_five_seconds() {
+    run("liveness::a_failed_leader", async |scenario| {
+        let mut checker = Checker::start(scenario).await?;
+        for fault in [
+            Fault::FailedTransfer,
+            Fault::HungDisk,
+            Fault::LargePacketLoss,
+        ] {
+            let outage = fault.survive(&mut checker, Target::Leader).await?;
+            let report = format!("{fault:?}: an outage of {} ms", outage.as_millis());
+            scenario.say(report.clone());
+            ensure(outage <= Duration::from_secs(5), || report)?;
+        }
+        checker.finish().await
     });
 }
 

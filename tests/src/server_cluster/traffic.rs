@@ -91,6 +91,7 @@ async fn check(root: &Client, token: &Secret, good: bool) -> Outcome<()> {
 /// Running clients.
 pub struct Traffic {
     stop: Arc<AtomicBool>,
+    suspended: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
     times: Arc<Mutex<Vec<Instant>>>,
     tasks: Vec<JoinHandle<Notes>>,
@@ -110,6 +111,7 @@ impl Traffic {
         pause: Duration,
     ) -> Outcome<Self> {
         let stop = Arc::new(AtomicBool::new(false));
+        let suspended = Arc::new(AtomicBool::new(false));
         let acked = Arc::new(AtomicU64::new(0));
         let times = Arc::new(Mutex::new(Vec::new()));
         let mut tasks = Vec::new();
@@ -127,6 +129,7 @@ impl Traffic {
                 client,
                 lookers: lookers?,
                 stop: Arc::clone(&stop),
+                suspended: Arc::clone(&suspended),
                 acked: Arc::clone(&acked),
                 times: Arc::clone(&times),
                 notes: Notes::default(),
@@ -135,10 +138,16 @@ impl Traffic {
         }
         Ok(Self {
             stop,
+            suspended,
             acked,
             times,
             tasks,
         })
+    }
+
+    /// Suspends or resumes the writers. Requests in flight still finish.
+    pub fn set_suspended(&self, suspended: bool) {
+        self.suspended.store(suspended, Ordering::Relaxed);
     }
 
     /// Acknowledged writes so far.
@@ -204,6 +213,7 @@ struct Writer {
     client: Client,
     lookers: Vec<Client>,
     stop: Arc<AtomicBool>,
+    suspended: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
     times: Arc<Mutex<Vec<Instant>>>,
     notes: Notes,
@@ -213,6 +223,10 @@ impl Writer {
     async fn run(mut self) -> Notes {
         let mut count = 0_usize;
         while !self.stop.load(Ordering::Relaxed) {
+            if self.suspended.load(Ordering::Relaxed) {
+                sleep(PAUSE).await;
+                continue;
+            }
             count += 1;
             let request = CreateTokenRequest {
                 policies: vec!["default".to_owned()],
