@@ -11,6 +11,7 @@ use tenure_edge::config::{ConfigError, Environment};
 use tenure_edge::listen::ListenError;
 use tenure_edge::process;
 use tenure_edge::signals::{Signal, Signals};
+use tenure_edge::systemd;
 use tenure_edge::telemetry::{LogHandle, Metrics, install_logs};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -201,11 +202,13 @@ async fn run_logged(
         clients: publish_client,
         templates: publish_templates,
     };
+    systemd::notify_ready();
     let mut result = parts
         .until_stopped(&mut signals, &quit, &mut reload, once)
         .await;
     tracing::info!(target: "tenure_agent::agent", "the agent stops");
     stop.cancel();
+    systemd::notify_stopping();
     let ended = async {
         while let Some(ended) = parts.writing.join_next().await {
             if let Ok(Err(error @ RunError::Exited(_))) = ended {
@@ -250,7 +253,11 @@ impl Parts {
                 _ = look.tick() => reload.look(),
                 signal = signals.next() => match signal {
                     Signal::Stop => return Ok(()),
-                    Signal::Reload => reload.run().await,
+                    Signal::Reload => {
+                        systemd::notify_reloading();
+                        reload.run().await;
+                        systemd::notify_ready();
+                    }
                 },
                 Some(ended) = self.serving.join_next() => ended.unwrap_or(Err(RunError::Broken))?,
                 Some(ended) = self.writing.join_next() => ended.unwrap_or(Err(RunError::Broken))?,

@@ -7,4 +7,5 @@ pub mod limits;
 pub mod listen;
 pub mod process;
 pub mod signals;
+pub mod systemd;
 pub mod telemetry;

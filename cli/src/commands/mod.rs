@@ -5,6 +5,7 @@ mod agent_inject;
 mod audit;
 mod auth;
 mod delete;
+mod dev_cluster;
 mod kv;
 mod lease;
 mod list;

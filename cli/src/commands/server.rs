@@ -3,8 +3,10 @@
 use std::{io::Write, path::PathBuf};
 
 use clap::Args;
+use rustix::process::{Signal, set_parent_process_death_signal};
 use tenure_server::{Dev, DevReady, RunError, config::DevOptions};
 
+use super::dev_cluster;
 use crate::{
     env::Env,
     failure::{Failure, code},
@@ -34,25 +36,45 @@ pub(crate) struct ServerArgs {
 
     /// Run a development server: in a folder of its own that goes when it ends, unsealed,
     /// plain text on the loopback interface. Never for real secrets
-    #[arg(long)]
+    #[arg(long, group = "dev_mode")]
     pub(crate) dev: bool,
 
+    /// Start a dev cluster: three unsealed nodes as separate processes on loopback, without TLS.
+    /// Ctrl-C stops them and deletes their data. Never use it for real secrets
+    #[arg(long, group = "dev_mode", conflicts_with = "config")]
+    pub(crate) dev_cluster: bool,
+
+    /// Exit when the parent process does. A dev cluster starts its nodes with this flag
+    #[arg(long, hide = true)]
+    pub(crate) exit_with_parent: bool,
+
     /// Root token of the development server. Default: a random one
-    #[arg(long, value_name = "TOKEN", requires = "dev")]
+    #[arg(long, value_name = "TOKEN", requires = "dev_mode")]
     pub(crate) dev_root_token_id: Option<String>,
 
     /// Address that the development server listens on. Default: 127.0.0.1:8200
-    #[arg(long, value_name = "HOST:PORT", requires = "dev")]
+    #[arg(long, value_name = "HOST:PORT", requires = "dev_mode")]
     pub(crate) dev_listen_address: Option<String>,
 
     /// Don't write the development server's root token to ~/.tenure-token
-    #[arg(long, requires = "dev")]
+    #[arg(long, requires = "dev_mode")]
     pub(crate) dev_no_store_token: bool,
 }
 
 /// Runs a server until it is told to stop, and answers with the exit code.
 pub(crate) fn run(args: &ServerArgs) -> Result<u8, Failure> {
     let failed = |error: RunError| Failure::local(format!("Error: {error}"));
+    if args.exit_with_parent {
+        set_parent_process_death_signal(Some(Signal::KILL))
+            .map_err(|error| Failure::local(format!("Error: -exit-with-parent: {error}")))?;
+    }
+    if args.dev_cluster {
+        return dev_cluster::run(&dev_cluster::Options {
+            address: dev(args)?.options.address,
+            root_token: args.dev_root_token_id.clone(),
+            store_token: !args.dev_no_store_token,
+        });
+    }
     match (args.dev, args.config.is_empty()) {
         (true, _) => tenure_server::dev(dev(args)?).map_err(failed)?,
         (false, false) => tenure_server::serve(&args.config).map_err(failed)?,

@@ -1,6 +1,9 @@
 //! What ends the process or has it read its configuration again: signals, and a store that stopped.
 
-use tenure_edge::signals::{Signal, Signals};
+use tenure_edge::{
+    signals::{Signal, Signals},
+    systemd,
+};
 use tenure_raft::node::Node;
 
 use super::{RunError, reload::Reload};
@@ -11,13 +14,21 @@ pub(super) async fn until_stopped(
     node: &Node,
     reload: &mut Reload,
 ) -> Result<(), RunError> {
-    loop {
+    // A sealed node is ready in this sense: it must be running before it can be unsealed.
+    systemd::notify_ready();
+    let result = loop {
         tokio::select! {
-            () = node.stopped() => return Err(RunError::Stopped),
+            () = node.stopped() => break Err(RunError::Stopped),
             signal = signals.next() => match signal {
-                Signal::Stop => return Ok(()),
-                Signal::Reload => reload.run().await,
+                Signal::Stop => break Ok(()),
+                Signal::Reload => {
+                    systemd::notify_reloading();
+                    reload.run().await;
+                    systemd::notify_ready();
+                }
             },
         }
-    }
+    };
+    systemd::notify_stopping();
+    result
 }
