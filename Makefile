@@ -1,23 +1,36 @@
 # The first run on a machine installs missing Debian packages and compiles RocksDB.
 CARGO := .ci/cargo
 TENURE := "$${CARGO_TARGET_DIR:-target}/debug/tenure"
+RELEASE := "$${CARGO_TARGET_DIR:-target}/release/tenure"
+DIST := "$${CARGO_TARGET_DIR:-target}/dist"
+PREFIX ?= /usr/local
 BENCH := $(CARGO) run --locked --release -q -p tenure-bench --
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-agent test test-unit test-upgrade test-postgres-18 test-liveness test-soak test-setup test-deploy test-proto docs lint fmt check build bench bench-quick conformance compare bench-failover \
+.PHONY: help release install dist test-dist demo demo-agent test test-unit test-upgrade test-postgres-18 test-liveness test-soak test-setup test-deploy test-proto docs lint rustdoc fmt check build bench bench-quick conformance compare bench-failover \
 	bench-agent bench-database bench-ready bench-steady bench-transit bench-tree bench-expiry bench-build agent-full core-full policies-full faults-full snapshot-memory-full
 
 help: ## list the targets
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 24
+	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 24
 
 build: ## the tenure binary, into target/debug/tenure
 	$(CARGO) build --locked -p tenure-cli
 
+release: ## an optimized, stripped binary, into target/release/tenure
+	$(CARGO) build --locked --release -p tenure-cli
+
+# sudo usually has no Rust toolchain, so under sudo this installs the binary that `make release` built.
+install: $(if $(SUDO_USER),,release) ## the binary, man pages and shell completions, under PREFIX (/usr/local)
+	deploy/package/install $(RELEASE) "$(DESTDIR)$(PREFIX)"
+
+dist: release ## a tarball, a Debian package and their checksums, into target/dist
+	deploy/package/dist $(RELEASE) $(DIST)
+
 # Without failpoints and OpenPGP, which the demo doesn't need: nothing is compiled twice.
-demo: ## the main job on three real nodes: seal, tokens, revocation, failover
+demo: ## a three-node cluster: unsealing, tokens, revocation, failover
 	$(CARGO) build --locked --no-default-features -p tenure-cli -p tenure-tests --bin tenure --bin demo
 	"$${CARGO_TARGET_DIR:-target}/debug/demo"
 
-demo-agent: ## the tutorial of the agent: login, a database user on lease, the cache, revocations
+demo-agent: ## the agent: login, a leased database user, caching, revocation
 	$(CARGO) build --locked --no-default-features -p tenure-cli -p tenure-tests --bin tenure --bin demo_agent
 	"$${CARGO_TARGET_DIR:-target}/debug/demo_agent"
 
@@ -41,6 +54,9 @@ test-setup:
 test-upgrade: build ## a rolling upgrade from the previous release, which it builds, under writes
 	tests/upgrade/run
 
+test-dist: dist ## the quick start from the tarball, the Debian package and `cargo install`
+	tests/dist/run $(DIST)
+
 test-postgres-18: ## the database tests on PostgreSQL 18; needs micromamba
 	tests/postgres-18
 
@@ -63,18 +79,21 @@ compare: ## the same requests and command lines against Tenure and OpenBao, whic
 test-deploy: ## the manifests of deploy/ against the Kubernetes schemas
 	.ci/kubernetes-validate
 
-test-proto: ## the contract: buf's rules, and that nothing breaks
+test-proto: ## lint the proto files, and check for breaking changes
 	.ci/buf
 
-docs: ## write docs/api, docs/backends and the tables of docs/ that name tests anew
+docs: ## regenerate the reference pages and the tables of tests in docs/
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-proto --test reference
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-backends --test docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent --test template_docs
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-agent inject
 	TENURE_WRITE_DOCS=1 $(CARGO) test --locked -q -p tenure-tests --test docs
 
-lint: ## clippy, warnings are errors
+lint: ## clippy; warnings are errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+
+rustdoc: ## the Rust documentation, into target/doc; warnings and broken links are errors
+	RUSTDOCFLAGS='-D warnings' $(CARGO) doc --locked --workspace --lib --no-deps --document-private-items
 
 fmt: ## format the code
 	cargo fmt --all
@@ -87,7 +106,7 @@ check: lint ## formatting, lints, licences and advisories
 bench: bench-build ## operations a second: Tenure, the bare stack under it, OpenBao (about 40 minutes)
 	$(BENCH) operations --openbao "$$(.ci/bao)"
 
-bench-quick: bench-build ## the same for three nodes and 64 clients alone (about 5 minutes)
+bench-quick: bench-build ## the same for three nodes and 64 clients only (about 5 minutes)
 	$(BENCH) operations --nodes 3 --clients 64 --rounds 2 --seconds 2 --openbao "$$(.ci/bao)"
 
 bench-failover: bench-build ## the gap in writes when the active node is killed with SIGKILL
@@ -102,23 +121,23 @@ bench-tree: bench-build ## trees and prefixes of 10,000 and 100,000 revoked at o
 bench-expiry: bench-build ## 10,000 and 50,000 tokens and leases that are due at once (about 5 minutes)
 	$(BENCH) expiry --openbao "$$(.ci/bao)"
 
-bench-database: bench-build ## 10,000 database users due at once, and 100,000 while the database is away for a day (about 20 minutes)
+bench-database: bench-build ## 10,000 database users due at once, and 100,000 while the database is down for a day (about 20 minutes)
 	$(BENCH) database
 
-bench-agent: bench-build ## `tenure agent` beside `bao agent`: latency, rates, memory, how long it hands out what was revoked (about 2 minutes)
+bench-agent: bench-build ## `tenure agent` beside `bao agent`: latency, rates, memory, how long it serves revoked secrets (about 2 minutes)
 	$(BENCH) agent --openbao "$$(.ci/bao)"
 
-bench-transit: bench-build ## encryptions by one node and by three: fails when a call leaves its node
+bench-transit: bench-build ## encryptions by one node and by three: fails if a request is forwarded
 	$(BENCH) transit
 
-bench-steady: bench-build ## ten minutes of full load: fails on an election without a cause
+bench-steady: bench-build ## ten minutes of full load: fails on a spurious election
 	$(BENCH) steady
 
 # Neither has failpoints: the harness, as the bench uses it, is without its default features.
 bench-build:
 	$(CARGO) build --locked --release -p tenure-cli -p tenure-bench
 
-agent-full: build ## an agent keeps 10,000 leases, and 10,000 tokens, through the death of the active node (about 10 minutes)
+agent-full: build ## an agent renews 10,000 leases and 10,000 tokens across a failover (about 10 minutes)
 	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests --test e2e -- --include-ignored --nocapture \
 	  leases_live_through_the_death ten_thousand_live
 
@@ -128,7 +147,7 @@ core-full: ## the tests of the core that make test leaves out: a tree of 100,000
 policies-full: ## policies against their naive model, 10,000,000 triples
 	TENURE_POLICY_TRIPLES=10000000 $(CARGO) test --locked -p tenure-core policy
 
-faults-full: test-setup ## the crash tests at their full figures (hours)
+faults-full: test-setup ## the crash tests at full scale (hours)
 	TENURE_FAULT_SCALE=100 $(CARGO) test --locked -p tenure-tests
 
 snapshot-memory-full: ## memory of snapshots at 5 GiB of state

@@ -14,13 +14,12 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-# cargo's target folder is no cache: it tells new from old by file times, which say nothing
-# between checkouts, and an image must not hold old code. Line tables stay out of the image; the
-# names of functions stay, for backtraces. /data becomes the parent of the server's data.
+# The target directory is not cached: Cargo detects changes by file times, which are unreliable
+# between checkouts. /data becomes the parent of the server's data directory.
 RUN --mount=type=cache,id=tenure-rocksdb,target=/root/.cache/tenure,sharing=locked \
     --mount=type=cache,id=tenure-registry,target=/usr/local/cargo/registry,sharing=locked \
     .ci/cargo build --locked --release -p tenure-cli \
-    && strip --strip-debug -o /tenure target/release/tenure \
+    && cp target/release/tenure /tenure \
     && mkdir /data
 
 # glibc, libgcc and libstdc++ of the same Debian release, and nothing else: no shell, no package manager.

@@ -124,13 +124,10 @@ fn packages(files: &Files, runs: &[String], found: &mut Findings) -> Outcome<()>
     let mut tests_only = false;
     for line in setup.lines() {
         tests_only = (tests_only && line != "fi") || line.contains("-n \"$tests\" ]");
-        let tools = line.strip_prefix("for tool in ");
-        let tools = tools.and_then(|rest| rest.strip_suffix("; do"));
-        let named = line.split_once("need+=(").map(|(_, rest)| rest);
-        let named = named.and_then(|rest| rest.strip_suffix(')'));
-        let named = named.filter(|name| !name.contains('$') && !tests_only);
-        for words in [tools, named].into_iter().flatten() {
-            wanted.extend(words.split_whitespace());
+        if let Some((_, rest)) = line.split_once("|| need ")
+            && !tests_only
+        {
+            wanted.extend(rest.split_whitespace().next());
         }
     }
     let installed = runs
