@@ -1,9 +1,10 @@
-//! Events: what happened to leases and tokens, in the order of its commits. They are told by the
-//! transactions that do what they tell ([`Txn::tell`](crate::state::Txn::tell)), and are read
-//! here, for those who may know, and deleted, within bounds. Nothing here waits.
+//! Lease and token events, in commit order. The transaction that makes a change also emits its
+//! event ([`Txn::emit`](crate::state::Txn::emit)). This module reads events, filters them for
+//! authorized watchers, and deletes old ones. Nothing here blocks.
 //!
-//! **Invariant:** the end of a lease is told exactly once, by the transaction that deletes its
-//! record; whoever reads an event at its revision or later can read what it tells.
+//! **Invariant:** a lease's expiry or revocation is emitted exactly once, by the transaction that
+//! deletes its record. The state at an event's revision or later reflects the change that it
+//! reports.
 
 mod read;
 mod tidy;

@@ -1,4 +1,4 @@
-//! How events are kept within their bounds.
+//! Tests of event retention by age and size.
 
 use super::*;
 use crate::{
@@ -26,7 +26,7 @@ fn tell(world: &mut TestCluster, bytes: usize) {
     world.apply(txn);
 }
 
-/// One step of the clean-up.
+/// Runs one cleanup step.
 fn step(world: &mut TestCluster, tidy: &mut Tidy) -> Option<Tidied> {
     let planned = {
         let view = View::new(&world.store, &world.barrier);
@@ -63,7 +63,7 @@ fn old_events_go_in_stretches_and_the_floor_says_so() {
     assert_eq!(step(&mut world, &mut tidy), None);
     assert_eq!(now(&world), (0, 3, 1));
     world.now = UnixMillis::new(world.now.get() + EVENT_AGE_MS_MAX);
-    // As old as that, not older.
+    // The first segment is exactly at the age limit, so it is retained.
     assert!(matches!(
         step(&mut world, &mut tidy),
         Some(Tidied::Closed(4, _))
@@ -78,7 +78,7 @@ fn old_events_go_in_stretches_and_the_floor_says_so() {
     assert_eq!(page(&view, 4, 9).unwrap().len(), 0);
 }
 
-/// Whoever becomes active knows what is there from the marks, and counts what was written since.
+/// A new active node loads the closed segments from the marks, and counts the events written since.
 #[test]
 fn bytes_are_bounded_across_a_change_of_the_active_node() {
     const BYTES_MAX: u64 = 20_000;
@@ -107,10 +107,8 @@ fn bytes_are_bounded_across_a_change_of_the_active_node() {
     assert!(floor > 0 && rows > 0);
 }
 
-/// What was told before a restore, here or where its snapshot was saved, is behind the floor,
-/// however much was told while it was under way.
-///
-/// Planted bug: a floor that doesn't look at restores. Caught.
+/// Events from before a restore are below the floor, including any emitted while it was in
+/// progress.
 #[test]
 fn a_restore_is_a_floor_at_its_own_revision() {
     let (mut world, mut tidy) = (TestCluster::new(3), Tidy::default());
@@ -121,7 +119,7 @@ fn a_restore_is_a_floor_at_its_own_revision() {
     world.apply(txn);
     assert_eq!(now(&world).0, 3);
     tell(&mut world, 10);
-    // Old events go behind it, and the floor stays where it is until they do.
+    // The floor advances only once events newer than the restore are deleted.
     for _ in 0..3 {
         world.now = UnixMillis::new(world.now.get() + EVENT_AGE_MS_MAX + EVENT_STRETCH_MS);
         while step(&mut world, &mut tidy).is_some() {}

@@ -1,5 +1,5 @@
-//! Keeps the events within their bounds: counts them in stretches as they are written, and
-//! deletes the oldest stretches. Run by the active node, in bounded steps.
+//! Enforces the age and size limits on stored events. Events are grouped into segments as they are
+//! written, and the oldest segments are deleted. The active node runs this in bounded steps.
 
 use std::collections::VecDeque;
 
@@ -19,29 +19,30 @@ use crate::{
     },
 };
 
-/// What is known of the events. Empty on a node that has just become active: it reads the marks
-/// then, and counts what was written since the last one.
+/// In-memory accounting of stored events. It is empty on a newly active node, which loads the
+/// segment marks and then counts the events written since the last mark.
 #[derive(Clone, Debug)]
 pub struct Tidy {
-    /// Bytes of events at most, and of one stretch.
+    /// Size limit for all events together. `segment_bytes` is the size at which a segment is
+    /// closed.
     bytes_max: u64,
     stretch_bytes: u64,
     loaded: bool,
-    /// The stretches that are closed, oldest first.
+    /// Closed segments with their last revision, oldest first.
     marks: VecDeque<(u64, EventMark)>,
     /// The last revision that was counted.
     counted: u64,
-    /// Bytes counted since the last mark, and when the first of them was.
+    /// Size of the open segment in bytes. `since` is when its first event was counted.
     bytes: u64,
     since: Option<UnixMillis>,
 }
 
-/// A step that is planned.
+/// The effect of a planned tidy step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tidied {
-    /// A stretch is closed at this revision.
+    /// Closes a segment at this revision.
     Closed(u64, EventMark),
-    /// The stretch up to this revision is deleted.
+    /// Deletes the segment that ends at this revision.
     Deleted(u64),
 }
 
@@ -52,7 +53,7 @@ impl Default for Tidy {
 }
 
 impl Tidy {
-    /// With these bounds.
+    /// Creates an instance with custom size limits.
     pub(super) fn within(bytes_max: u64, stretch_bytes: u64) -> Self {
         Self {
             bytes_max,
@@ -65,7 +66,7 @@ impl Tidy {
         }
     }
 
-    /// The next step, if there is anything to do.
+    /// Plans the next step, or returns `None` if there is nothing to do.
     pub fn step(
         &mut self,
         view: &View<'_>,
@@ -97,7 +98,7 @@ impl Tidy {
         Ok(None)
     }
 
-    /// Takes note of a step that was committed.
+    /// Updates the accounting after a step has been committed.
     pub fn settle(&mut self, done: Tidied) {
         match done {
             Tidied::Closed(to, mark) => {

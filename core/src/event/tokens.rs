@@ -1,5 +1,6 @@
-//! A watch that names tokens: whose leases it shows, and which of them have ended. Each token is judged
-//! when something is to be shown for it, when an event may have ended it, and in turn with the others.
+//! A watch on behalf of a list of tokens. It delivers their lease events and reports when a token
+//! is no longer valid. A token is rechecked before an event is delivered for it, when an event may
+//! have invalidated it, and periodically in round-robin order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +12,19 @@ use crate::{
     types::TokenId,
 };
 
-/// The tokens that a watch names, by their positions.
+/// The tokens named in a watch request, identified by their positions in the request.
 #[derive(Debug)]
 pub struct WatchedTokens {
     action: WatchLeases,
     tokens: Vec<Token>,
-    /// Who is to be looked at when the token of this hash ends: itself, and what depended on it when the
-    /// watch began.
+    /// Maps a token hash to the positions to recheck when that token terminates: the token itself,
+    /// and its descendants at the time the watch was opened.
     concerned: BTreeMap<TokenHash, Vec<u32>>,
-    /// What there is to say, and wasn't said yet.
+    /// Notices that have not been delivered yet.
     notices: Vec<(u32, TokenNotice)>,
-    /// Who were looked at since the last [`rest`](Self::rest).
+    /// Positions that were already checked against the current state.
     fresh: BTreeSet<u32>,
-    /// Whose turn it is.
+    /// Next position in the round-robin check.
     next: usize,
     /// Whether the state that is being read may be stale.
     is_unconfirmed: bool,
@@ -31,25 +32,25 @@ pub struct WatchedTokens {
 
 #[derive(Debug)]
 struct Token {
-    /// `None`: it has ended.
+    /// `None` once the token is no longer valid.
     handle: Option<Handle>,
     shows_leases: bool,
 }
 
-/// What a watch says of a token that it names.
+/// A status change of a watched token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenNotice {
-    /// It has ended.
+    /// The token is invalid, expired or revoked.
     Ended,
-    /// It may not watch its leases, for now: they are shown again once it may.
+    /// The token's policies do not allow it to watch its leases. Delivery resumes if they do again.
     Denied,
 }
 
 impl WatchedTokens {
-    /// Looks at all of them. `None` is what can't be a token.
+    /// Looks up and checks all tokens. A `None` in `ids` stands for a malformed token.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn open(
         context: Context<'_>,
         asked: &WatchLeases,
@@ -77,7 +78,7 @@ impl WatchedTokens {
             };
             if let Some(caller) = &found {
                 let entry = caller.entry();
-                // A batch token names its parent alone, and that one those above.
+                // A batch token records only its parent, which records the remaining ancestors.
                 let parent = match entry.ancestors().last() {
                     Some(parent) if entry.is_batch() => live(context, parent)?,
                     _ => None,
@@ -109,7 +110,7 @@ impl WatchedTokens {
         self.is_unconfirmed = !is_confirmed;
     }
 
-    /// Whether this event is to be [taken in](Self::shows): cheap, and says yes too often.
+    /// A cheap prefilter for [`matches`](Self::matches). It may return false positives.
     pub fn may_show(&self, event: &Event) -> bool {
         match &event.about {
             About::Prefix(path) => path.as_str().split('/').next() == Some("auth"),
@@ -122,17 +123,17 @@ impl WatchedTokens {
         (event.token).is_some_and(|hash| self.concerned.contains_key(&hash))
     }
 
-    /// Takes an event in: whether it is shown, as one of a lease of a living token. `context` is a state that
-    /// holds what it tells.
+    /// Rechecks the tokens that the event affects, and returns whether it is a lease event to
+    /// deliver for a valid token. The state in `context` must already reflect the event.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn shows(&mut self, context: Context<'_>, event: &Event) -> Result<bool, TokenError> {
         if !self.may_show(event) {
             return Ok(false);
         }
         let concerned = match (&event.about, event.token) {
-            // All tokens that were made under it are ended.
+            // A prefix revocation invalidates every token issued under it, so recheck all.
             (About::Prefix(_), _) => (0..).take(self.tokens.len()).collect(),
             (_, Some(hash)) => self.concerned.get(&hash).cloned().unwrap_or_default(),
             _ => Vec::new(),
@@ -153,10 +154,10 @@ impl WatchedTokens {
         Ok(is_shown && prefix.is_none_or(|prefix| lies_under(id.path(), prefix)))
     }
 
-    /// Looks at the next few, in turn.
+    /// Rechecks the next `count` tokens in round-robin order.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn look_at_next(&mut self, context: Context<'_>, count: usize) -> Result<(), TokenError> {
         for _ in 0..count.min(self.tokens.len()) {
             let position = u32::try_from(self.next).unwrap_or_default();
@@ -166,23 +167,23 @@ impl WatchedTokens {
         Ok(())
     }
 
-    /// How many it names.
+    /// Returns the number of watched tokens.
     pub fn len(&self) -> usize {
         self.tokens.len()
     }
 
-    /// Whether it names none.
+    /// Returns whether no token is watched.
     pub fn is_empty(&self) -> bool {
         self.tokens.is_empty()
     }
 
-    /// What there is to say since this was asked last. What was looked at is looked at again from here on.
+    /// Returns and clears the pending notices. After this call, every token can be checked again.
     pub fn notices(&mut self) -> Vec<(u32, TokenNotice)> {
         self.fresh.clear();
         std::mem::take(&mut self.notices)
     }
 
-    /// Looks at a token once for all that is shown of one state.
+    /// Checks that a token is valid and authorized, at most once per state.
     fn look(&mut self, context: Context<'_>, position: u32) -> Result<(), TokenError> {
         let Some(token) = self.tokens.get_mut(position as usize) else {
             return Ok(());
@@ -201,7 +202,7 @@ impl WatchedTokens {
                 self.notices.push((position, TokenNotice::Ended));
             }
             Some(entry) => {
-                // Its policies may be changed back.
+                // A denial is not final, because the token's policies may change again.
                 let is_allowed = is_allowed(context, &entry, &self.action)?;
                 if token.shows_leases && !is_allowed {
                     if self.is_unconfirmed {

@@ -1,4 +1,5 @@
-//! Who may watch what. A watch is opened once and allowed anew for all that it shows.
+//! Authorization and event filtering for watches. A watch is opened once, and its caller is
+//! authorized again before each delivery.
 
 use crate::{
     barrier::TokenHash,
@@ -10,24 +11,24 @@ use crate::{
     types::{Accessor, EntityId, Path, PolicySet, Secret},
 };
 
-/// Watch what happens under a prefix (`None`: everywhere), to the leases of the token of this
-/// accessor (`None`: the caller's own, with `sudo` all).
+/// Action: watch lease events under a prefix, for one token or for many.
 #[derive(Clone, Debug)]
 pub struct WatchLeases {
-    /// The prefix.
+    /// The path prefix to watch. `None` watches all paths.
     pub prefix: Option<Path>,
-    /// The token.
+    /// The token whose leases to watch. `None` selects the caller's own, or with `sudo` all tokens.
     pub accessor: Option<Accessor>,
-    /// Instead: the leases of all tokens, as far as the caller may read what is on them.
+    /// Watch the leases of all tokens instead, limited to those whose payload the caller may read.
     pub readable: bool,
-    /// Instead: those of [tokens that it names](super::WatchedTokens), of which each may or may not.
+    /// Watch the leases of [named tokens](super::WatchedTokens) instead. Each is authorized
+    /// separately.
     pub names_tokens: bool,
-    /// Only what ends.
+    /// Deliver only expiry and revocation events.
     pub ends_only: bool,
 }
 
 impl WatchLeases {
-    /// Whether it asks for events of this kind.
+    /// Returns whether the watch requests events of this kind.
     pub(super) fn admits(&self, event: &Event) -> bool {
         !self.ends_only || matches!(event.kind, EventKind::Expired | EventKind::Revoked)
     }
@@ -50,38 +51,38 @@ impl Action for WatchLeases {
     }
 }
 
-/// What a watch shows.
+/// Selects the events that an open watch delivers.
 #[derive(Clone, Debug)]
 pub struct Watched {
     prefix: Option<Path>,
     ends_only: bool,
-    /// `None`: all tokens.
+    /// `None` selects all tokens.
     token: Option<Token>,
-    /// Whether it shows more than the caller's own.
+    /// Whether the watch covers other tokens' leases, which requires `sudo`.
     foreign: bool,
-    /// It shows the leases alone on which these policies, and those of the entity, let its caller read
-    /// what there is.
+    /// If set, only leases whose payload these policies, plus the entity's, allow the caller to
+    /// read.
     readable_by: Option<(PolicySet, Option<EntityId>)>,
 }
 
 #[derive(Clone, Debug)]
 struct Token {
     hash: TokenHash,
-    /// What it depended on when the watch was opened.
+    /// The token's ancestors when the watch was opened.
     ancestors: Vec<TokenHash>,
 }
 
 impl Watched {
-    /// What the caller asks to see.
+    /// Creates the filter for a watch request.
     ///
     /// # Errors
-    /// Another token than the caller's without `sudo`, or one that doesn't live.
+    /// Fails if the request names another token without `sudo`, or a token that is not valid.
     pub fn open(permit: &Permit<'_, WatchLeases>) -> Result<Self, LeaseError> {
         let action = permit.action();
         let own = permit.caller().entry();
         if action.readable {
             if action.accessor.is_some() {
-                let problem = "not for one token's leases";
+                let problem = "cannot be combined with a token accessor";
                 return Err(LeaseError::argument("payloads", problem));
             }
             return Ok(Self {
@@ -117,10 +118,10 @@ impl Watched {
         })
     }
 
-    /// Whether its caller may still see that much.
+    /// Checks that the caller still has the access that this watch requires.
     ///
     /// # Errors
-    /// It may not.
+    /// Fails if the watch covers other tokens' leases and the caller has lost `sudo`.
     pub fn still_allowed(&self, permit: &Permit<'_, WatchLeases>) -> Result<(), TokenError> {
         match self.foreign && !permit.has_sudo() {
             true => Err(Denied::NoSudo("other tokens' leases").into()),
@@ -128,7 +129,7 @@ impl Watched {
         }
     }
 
-    /// Whether it may show this event: cheap, and says yes too often.
+    /// A cheap prefilter for [`matches`](Self::matches). It may return false positives.
     pub fn may_show(&self, event: &Event) -> bool {
         if self.ends_only && !matches!(event.kind, EventKind::Expired | EventKind::Revoked) {
             return false;
@@ -136,7 +137,7 @@ impl Watched {
         let everywhere = self.prefix.is_none();
         let under = |holds: &dyn Fn(&Path) -> bool| self.prefix.as_ref().is_none_or(holds);
         match (&event.about, &self.token) {
-            // Its leases among them are told one by one.
+            // Each affected lease gets its own event.
             (About::Prefix(_) | About::Token(_), _) if self.readable_by.is_some() => false,
             (About::Lease(id), token) => {
                 let is_of = |token: &Token| event.token == Some(token.hash);
@@ -145,7 +146,7 @@ impl Watched {
             (About::Prefix(revoked), None) => {
                 under(&|prefix| lies_under(revoked, prefix) || lies_under(prefix, revoked))
             }
-            // Its own leases among them are told one by one.
+            // Each of the token's affected leases gets its own event.
             (About::Prefix(_), Some(_)) => false,
             (About::Token(_), None) => everywhere,
             (About::Token(_), Some(token)) => event
@@ -154,10 +155,10 @@ impl Watched {
         }
     }
 
-    /// Whether it shows this event. `context` is a state that holds what the event tells.
+    /// Returns whether to deliver the event. The state in `context` must already reflect it.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn shows(&self, context: Context<'_>, event: &Event) -> Result<bool, TokenError> {
         if !self.may_show(event) {
             return Ok(false);
@@ -169,7 +170,7 @@ impl Watched {
             return Ok(lease::is_readable(&acl, id));
         }
         match (&event.about, &self.token) {
-            // It may have been cut off from what it depended on, and live.
+            // The token may have been orphaned since the watch was opened, and still be valid.
             (About::Token(_), Some(token)) if event.token != Some(token.hash) => {
                 Ok(token::live(context, &token.hash)?.is_none())
             }
@@ -177,11 +178,11 @@ impl Watched {
         }
     }
 
-    /// What is on the lease that an event tells of, for a watch that shows it: that of a grant, as
-    /// long as the lease is there.
+    /// Returns the lease's payload for a grant event, if the watch requests payloads and the lease
+    /// is still valid.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn payload(
         &self,
         context: Context<'_>,
@@ -197,7 +198,7 @@ impl Watched {
     }
 }
 
-/// Whether a path lies under a prefix, or is it: by whole segments.
+/// Returns whether `path` equals `prefix` or is under it, comparing whole segments.
 pub(super) fn lies_under(path: &Path, prefix: &Path) -> bool {
     let rest = path.as_str().strip_prefix(prefix.as_str());
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

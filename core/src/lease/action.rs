@@ -1,6 +1,6 @@
-//! What a caller may ask to do with leases, and the paths by which policies grant it. Granted
-//! without `sudo`, it is about the caller's own leases; with `sudo`, about everybody's. Whose a
-//! lease is, the rules check themselves: a foreign one and none at all look the same.
+//! Lease actions and the policy paths that authorize them. Without `sudo`, an action applies only
+//! to the caller's own leases; with `sudo`, to all leases. The rules check ownership themselves,
+//! and report another token's lease in the same way as a missing one.
 
 use super::payload::path_of;
 use crate::{
@@ -9,42 +9,44 @@ use crate::{
     types::{LeaseId, Path, TtlRequest},
 };
 
-/// Put something on lease, at this path.
+/// Grant a lease at this path.
 pub struct GrantLease(pub Path);
 /// Look up a lease.
 pub struct LookupLease(pub LeaseId);
-/// Read what is on a lease, whose ever it is.
+/// Read a lease's payload, regardless of its owner.
 pub struct ReadPayload(pub LeaseId);
-/// Renew a lease, by this increment.
+/// Renew a lease by this increment.
 pub struct RenewLease(pub LeaseId, pub TtlRequest);
-/// Renew what can't be a lease: asked so that who may renew nothing learns nothing else.
+/// Renew a malformed lease ID. It is authorized first, so that an unauthorized caller gets only the
+/// denial.
 pub struct RenewNothing;
 /// Revoke a lease.
 pub struct RevokeLease(pub LeaseId);
 /// Revoke all leases under a prefix.
 pub enum RevokePrefix {
-    /// Those that the caller may revoke.
+    /// Revoke the leases that the caller is allowed to revoke.
     Allowed(Path),
-    /// All, for an operator: whatever the system says that made what is on lease.
+    /// Revoke all leases, even if the external system fails to revoke their credentials. For
+    /// operators.
     Forced(Path),
 }
 /// List or count leases.
 pub enum ListLeases {
-    /// Those under a prefix; `None`: all.
+    /// Leases under a prefix, or all leases if `None`.
     Under(Option<Path>),
-    /// Those that can't be revoked.
+    /// Irrevocable leases.
     Irrevocable,
-    /// Their number alone.
+    /// Only the number of irrevocable leases.
     CountIrrevocable,
 }
 
-/// Whose leases are listed.
+/// Selects the leases that a listing includes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Whose {
-    /// The caller's own, with `sudo` everybody's.
+    /// The caller's own leases, or with `sudo` all leases.
     #[default]
     Handled,
-    /// Everybody's, as far as the caller may read what is on them.
+    /// All leases whose payload the caller may read.
     Readable,
 }
 
@@ -86,7 +88,7 @@ impl Action for RevokeLease {
 }
 
 impl RevokePrefix {
-    /// The prefix.
+    /// Returns the prefix to revoke.
     pub fn prefix(&self) -> &Path {
         match self {
             Self::Allowed(prefix) | Self::Forced(prefix) => prefix,
@@ -110,7 +112,7 @@ impl Action for RevokePrefix {
 }
 
 impl ListLeases {
-    /// Under what leases are looked for; nothing can't be revoked, so that is looked for nowhere.
+    /// Returns the prefix to search. Requests for irrevocable leases have none.
     pub(super) fn prefix(&self) -> Option<&Path> {
         match self {
             Self::Under(prefix) => prefix.as_ref(),

@@ -1,5 +1,5 @@
-//! Clean-up behind revocations, in bounded steps: of the leases under a prefix, and of those
-//! of a dead token. What it misses, the time index brings up: every lease ends.
+//! Deletes lease records after a prefix or token revocation, in bounded steps. Every lease has an
+//! expiry time, so expiration eventually removes any lease that cleanup misses.
 
 use super::{LeaseError, credential};
 use crate::{
@@ -12,29 +12,29 @@ use crate::{
     types::UnixMillis,
 };
 
-/// Where a clean-up stands, from one step to the next. It is only a shortcut: a new one may
-/// be begun at any time.
+/// Position of a prefix cleanup between steps. It is only an optimization: cleanup can restart from
+/// the default cursor at any time.
 #[derive(Clone, Debug, Default)]
 pub struct PrefixCursor {
-    /// The tombstone that this pass is about.
+    /// Revision of the tombstone that this pass cleans up.
     revision: u64,
-    /// The lease that was dealt with last.
+    /// Key of the last lease visited.
     after: Option<NameChain>,
-    /// Whether this pass has found something.
+    /// Whether this pass has deleted a lease.
     found: bool,
 }
 
-/// What comes after a step.
+/// Progress of a prefix cleanup after a step.
 #[derive(Clone, Debug)]
 pub enum PrefixProgress {
-    /// More steps, from here.
+    /// Continue from this cursor.
     More(PrefixCursor),
-    /// Nothing: the tombstone goes with this transaction.
+    /// Cleanup is complete. This transaction deletes the tombstone.
     Done,
 }
 
-/// One step behind the tombstone of `prefix`, over `limit` leases at most. Grants under the prefix, which live, don't send
-/// it back.
+/// Plans one cleanup step for the tombstone on `prefix`, visiting at most `limit` leases. New
+/// grants under the prefix are valid and do not conflict with the step.
 pub fn clean_up_prefix(
     context: Context<'_>,
     prefix: &NameChain,
@@ -48,7 +48,8 @@ pub fn clean_up_prefix(
             response: PrefixProgress::Done,
         });
     };
-    // A newer one kills what this pass has seen alive: it isn't this pass's to delete.
+    // Conflict with a newer tombstone: it revokes leases that this pass skipped, so this pass must
+    // not delete it.
     context.view.note::<PrefixTombstones>(prefix);
     if cursor.revision != tombstone {
         cursor = PrefixCursor {
@@ -60,12 +61,11 @@ pub fn clean_up_prefix(
     if let Some(after) = &cursor.after {
         start = successor(&key_of::<Leases>(after));
     }
-    // A page may be shorter than asked for where payloads are large: only an empty one is
-    // the end.
+    // Large payloads can make a page shorter than `limit`, so only an empty page marks the end.
     let rows = context.view.peek::<Leases>((start, end), limit)?;
     let last = rows.last().map(|row| row.key.clone());
     for row in rows.iter().filter(|row| row.create_revision <= tombstone) {
-        // Somebody else may clear it away meanwhile: its end is told once.
+        // Conflict with a concurrent deletion, so that the lease's event is emitted only once.
         context.view.note::<Leases>(&row.key);
         let ended = Ended::new(EventKind::Revoked, context.now);
         remove(context.view.barrier(), &mut txn, row, ended);
@@ -76,7 +76,7 @@ pub fn clean_up_prefix(
             after: Some(last),
             ..cursor
         }),
-        // A second look, in a new pass: nothing may be left when the tombstone goes.
+        // Verify with another pass: no revoked lease may remain when the tombstone is deleted.
         (None, true) => PrefixProgress::More(PrefixCursor::default()),
         (None, false) => {
             txn.delete::<PrefixTombstones>(prefix);
@@ -86,8 +86,8 @@ pub fn clean_up_prefix(
     Ok(Plan { txn, response })
 }
 
-/// Deletes up to `limit` leases of a token that were granted at or before the revision
-/// `until`, and says how many.
+/// Deletes up to `limit` of a token's leases that were granted at or before revision `until`.
+/// Returns the number deleted.
 pub(crate) fn clear_owned(
     context: Context<'_>,
     txn: &mut Txn,
@@ -100,7 +100,7 @@ pub(crate) fn clear_owned(
     let range = range_of::<LeasesByToken>(token.as_bytes());
     let rows = view.scan::<LeasesByToken>(range, limit.max(1))?;
     let mut gone = 0;
-    // Younger ones are another token's, under the same chosen id.
+    // Newer leases belong to a different token that reuses the same custom ID.
     for row in rows.iter().filter(|row| row.create_revision <= until) {
         let (_, key) = &row.key;
         match view.get::<Leases>(key)? {
@@ -112,9 +112,9 @@ pub(crate) fn clear_owned(
     Ok(gone)
 }
 
-/// Deletes the leases of batch tokens that were made under `path` at or before the revision `until`,
-/// of the next `limit` rows behind `after`. Says which row was the last, if there was one, and whether any
-/// lease was deleted.
+/// Deletes the leases of batch tokens issued under `path` at or before revision `until`, visiting
+/// the next `limit` index rows after `after`. Returns the last row visited, if any, and whether
+/// anything was deleted.
 pub(crate) fn clear_of_batch(
     context: Context<'_>,
     txn: &mut Txn,
@@ -132,7 +132,8 @@ pub(crate) fn clear_of_batch(
     let rows = view.peek::<BatchLeases>((start, end), limit)?;
     let last = rows.last().map(|row| row.key.clone());
     let mut found = false;
-    // A lease is younger than its token; what is younger than the tombstone is of another one.
+    // A lease is newer than its token, so a lease newer than the tombstone belongs to an unaffected
+    // token.
     for row in rows.iter().filter(|row| row.create_revision <= until) {
         match view.get::<Leases>(&row.key.1)? {
             Some(lease) => remove(view.barrier(), txn, &lease, ended),
@@ -143,7 +144,7 @@ pub(crate) fn clear_of_batch(
     Ok((last, found))
 }
 
-/// How a lease ended, for those who watch.
+/// How and when a lease terminated, as reported to watchers.
 #[derive(Clone, Copy)]
 pub(crate) struct Ended {
     kind: EventKind,
@@ -156,9 +157,9 @@ impl Ended {
     }
 }
 
-/// Deletes all rows of a lease, and tells its end: there is no other way to delete one, so that
-/// each end is told once. A credential in another system is put where it waits for its own end; until then it
-/// counts.
+/// Deletes all rows of a lease and emits its expiry or revocation event. This is the only way to
+/// delete a lease, so each is reported once. An external credential is queued for revocation, and
+/// counts against quotas until that completes.
 pub(crate) fn remove(barrier: &Barrier, txn: &mut Txn, lease: &Row<Leases>, ended: Ended) {
     let (key, record) = (&lease.key, &lease.value);
     match &record.credential {
@@ -171,7 +172,7 @@ pub(crate) fn remove(barrier: &Barrier, txn: &mut Txn, lease: &Row<Leases>, ende
             credential::queue(txn, key, credential, (stage, ended.at));
         }
     }
-    // Nobody was told of one that never came to be.
+    // A lease that is still being issued never had a grant event.
     if !record.is_issuing() {
         txn.tell(Event {
             kind: ended.kind,

@@ -1,5 +1,5 @@
-//! Leases that have ended while another system still has what was on them: who may handle them sees them until then,
-//! with no time left. It writes nothing.
+//! Read-only access to terminated leases whose credentials still exist in an external system. Until
+//! the credential is revoked, such a lease stays visible with a TTL of zero.
 
 use std::collections::BTreeMap;
 
@@ -14,27 +14,28 @@ use crate::{
     types::{DisplayName, LeaseId, Ttl, limits::PAGE_ROWS_MAX},
 };
 
-/// A credential that another system refuses to end.
+/// A credential that the external system repeatedly failed to revoke.
 #[derive(Clone, Debug)]
 pub struct Irrevocable {
-    /// Its lease.
+    /// The credential's lease.
     pub info: LeaseInfo,
-    /// Accessor of the mount that made it.
+    /// Accessor of the mount that issued it.
     pub mount: String,
-    /// Why it was refused last.
+    /// Error from the last revocation attempt.
     pub problem: String,
 }
 
-/// A page of them.
+/// A page of irrevocable leases.
 #[derive(Clone, Debug, Default)]
 pub struct IrrevocablePage {
-    /// The rows.
+    /// The leases on this page.
     pub leases: Vec<Irrevocable>,
-    /// Where the next page begins; `None` after the last.
+    /// Cursor for the next page, or `None` on the last page.
     pub next: Option<QueuedCredential>,
 }
 
-/// The lease of this id, if the caller may handle it and it has ended, and its credential hasn't.
+/// Returns the lease if it has terminated, its credential is not yet revoked, and the caller may
+/// manage it.
 pub(super) fn find<A>(
     permit: &Permit<'_, A>,
     id: &LeaseId,
@@ -45,7 +46,7 @@ pub(super) fn find<A>(
         return Ok(None);
     };
     let caller = permit.caller.entry();
-    // A token that is younger is another one, under a chosen id.
+    // A token newer than the lease is a different token that reuses the same custom ID.
     let is_own =
         row.value.token == *caller.hash() && caller.created_revision() < row.create_revision;
     let is_shown =
@@ -53,7 +54,8 @@ pub(super) fn find<A>(
     Ok(is_shown.then(|| info(row.value)))
 }
 
-/// Whether a credential's lease is gone or no longer [`alive`]. Its row may stay until expiry or clean-up removes it.
+/// Returns whether a credential's lease is deleted or no longer valid. The row of an invalid lease
+/// may remain until expiration or cleanup removes it.
 fn has_ended(
     context: Context<'_>,
     key: &NameChain,
@@ -81,8 +83,8 @@ fn info(record: CredentialRecord) -> LeaseInfo {
     }
 }
 
-/// Those under a prefix after `after`, by their place, of at most `limit` rows; and the last row that was looked at,
-/// if there may be more.
+/// Returns the terminated leases under a prefix, by key, from at most `limit` rows after `after`.
+/// Also returns the last key visited if more rows may follow.
 pub(super) fn page(
     permit: &Permit<'_, ListLeases>,
     prefix: &NameChain,
@@ -107,10 +109,10 @@ pub(super) fn page(
     Ok((found, last))
 }
 
-/// A page of the credentials that other systems refuse to end, behind `after`.
+/// Returns a page of irrevocable leases, starting after `after`.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn irrevocable(
     permit: &Permit<'_, ListLeases>,
     after: Option<&QueuedCredential>,
@@ -132,7 +134,7 @@ pub fn irrevocable(
         };
         let (in_stage, _) = CredentialQueue::in_stage(&queued.connection, Stage::Irrevocable);
         start = match queued.stage {
-            // Those of this connection lie further on, or there are none.
+            // Skip ahead to this connection's irrevocable rows, if it has any.
             Stage::Revoked | Stage::Expired => in_stage,
             Stage::Live => CredentialQueue::of_connection(&queued.connection).1,
             Stage::Irrevocable => {

@@ -1,4 +1,5 @@
-//! From a lease id to a living lease. The one place that decides whether a lease lives.
+//! Resolves a lease ID to a valid lease. This is the only module that decides whether a lease is
+//! valid.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +11,19 @@ use crate::{
     types::{Accessor, DisplayName, LeaseId, RoleName, UnixMillis},
 };
 
-/// A lease that lives.
+/// A lease that has been checked to be valid.
 pub(super) struct Living {
     pub(super) row: Row<Leases>,
-    /// Accessor of the token that it belongs to; a batch token has none.
+    /// Accessor of the owning token. A batch token has none.
     pub(super) accessor: Option<Accessor>,
-    /// Name of that token.
+    /// Display name of the owning token.
     pub(super) name: DisplayName,
-    /// The role that made that token.
+    /// Role that the owning token was created with.
     pub(super) role: Option<RoleName>,
 }
 
 impl Living {
-    /// What those who watch are told of a grant or a renewal at `now`.
+    /// Returns the event for a grant or renewal at `now`.
     pub(super) fn event(&self, kind: EventKind, now: UnixMillis) -> Event {
         let record = &self.row.value;
         Event {
@@ -35,21 +36,21 @@ impl Living {
         }
     }
 
-    /// Whether it is the caller's own.
+    /// Returns whether the caller owns this lease.
     pub(super) fn is_of(&self, caller: &Caller) -> bool {
         self.row.value.token == *caller.entry().hash()
     }
 }
 
-/// The living lease of this id that the caller may handle: its own, with `sudo` any. Unknown,
-/// ended and foreign ones give the same error.
+/// Returns a valid lease that the caller may manage: its own, or with `sudo` any. Unknown and
+/// terminated leases, and those of other tokens, all produce the same error.
 pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<Living, LeaseError> {
     find(permit.context, id)?
         .filter(|lease| permit.has_sudo() || lease.is_of(&permit.caller))
         .ok_or_else(|| LeaseError::not_found(permit))
 }
 
-/// The living lease of this id, whose ever it is.
+/// Returns the lease if it is valid, regardless of its owner.
 pub(super) fn find(context: Context<'_>, id: &LeaseId) -> Result<Option<Living>, LeaseError> {
     let key = context.view.barrier().name_chain(id.segments());
     match context.view.get::<Leases>(&key)? {
@@ -58,13 +59,14 @@ pub(super) fn find(context: Context<'_>, id: &LeaseId) -> Result<Option<Living>,
     }
 }
 
-/// The lease of this row, if it lives. All that the answer depends on is noted in the view,
-/// so that a transaction built on it is sent back when any of it changes.
+/// Returns the row's lease if it is valid. Everything that the result depends on enters the view's
+/// read set, so a transaction built on it conflicts with any change.
 pub(super) fn living(context: Context<'_>, row: Row<Leases>) -> Result<Option<Living>, LeaseError> {
     living_among(context, row, &mut BTreeMap::new())
 }
 
-/// The same for many rows of one view: each owner is judged once. What is still being made isn't there yet.
+/// Like [`validate`], but caches token lookups in `owners` across rows of one view. A lease that is
+/// still being issued is treated as absent.
 pub(super) fn living_among(
     context: Context<'_>,
     row: Row<Leases>,
@@ -76,7 +78,7 @@ pub(super) fn living_among(
     }
 }
 
-/// The same of a lease whose credential is being made, too.
+/// Like [`validate_cached`], but also accepts a lease whose credential is still being issued.
 pub(super) fn alive(
     context: Context<'_>,
     row: Row<Leases>,
@@ -107,7 +109,7 @@ pub(super) fn alive(
             owner
         }
     };
-    // A token that is younger than its lease is another one, under a chosen id.
+    // A token newer than the lease is a different token that reuses the same custom ID.
     Ok(owner
         .filter(|owner| owner.created_revision() < row.create_revision)
         .map(|owner| Living {
@@ -118,7 +120,7 @@ pub(super) fn alive(
         }))
 }
 
-/// Notes every tombstone that could kill a lease of this key.
+/// Adds every tombstone key that could revoke this lease to the read set.
 pub(super) fn note_prefixes(context: Context<'_>, key: &NameChain) {
     for prefix in key.prefixes() {
         context.view.note::<PrefixTombstones>(&prefix);

@@ -1,4 +1,4 @@
-//! Why an operation on leases was refused. No text here holds a path, an id or a payload.
+//! Errors of lease operations. Messages never contain a path, an ID or a payload.
 
 use crate::{
     barrier::BarrierError,
@@ -8,55 +8,56 @@ use crate::{
     types::limits::LEASES_REVOKED_AT_ONCE_MAX,
 };
 
-/// Why an operation on leases failed.
+/// An error from a lease operation.
 #[derive(Debug, thiserror::Error)]
 pub enum LeaseError {
-    /// Unknown, ended, or another token's: which of them isn't told.
+    /// The lease is unknown, terminated or owned by another token. The cases are deliberately
+    /// indistinguishable.
     #[error("no such lease")]
     NotFound,
-    /// The same for a caller who may handle its own leases alone.
-    #[error("no such lease of this token: those of others need sudo")]
+    /// Like `NotFound`, for a caller that may manage only its own leases.
+    #[error("no such lease for this token; leases of other tokens require sudo")]
     NotFoundAmongOwn,
-    /// The request is wrong.
+    /// A request field is invalid.
     #[error("{field}: {problem}")]
     InvalidArgument {
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         problem: String,
     },
-    /// The request is right, but not for this lease or token.
+    /// The request is well formed, but the state of the lease or token does not allow it.
     #[error(transparent)]
     FailedPrecondition(#[from] LeasePrecondition),
-    /// The caller's token, or its right.
+    /// The caller's token is invalid or lacks permission.
     #[error(transparent)]
     Token(#[from] TokenError),
 }
 
-/// What stands in the way.
+/// A condition that prevents a lease operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeasePrecondition {
-    /// It was granted so.
+    /// The lease was granted as non-renewable.
     #[error("the lease is not renewable")]
     NotRenewable,
-    /// Nothing left to give.
-    #[error("the lease has reached its longest life")]
+    /// The lease cannot be extended further.
+    #[error("the lease has reached its max TTL")]
     MaxTtlReached,
-    /// The token ends with this request, and its leases with it.
-    #[error("a token at its last use can't hold a lease")]
+    /// This request spends the token's last use, which also revokes its leases.
+    #[error("a token on its last use cannot hold a lease")]
     LastUse,
-    /// It is the lease of a token.
-    #[error("the lease of a token is renewed by renewing the token")]
+    /// The lease ID refers to a token.
+    #[error("this lease represents a token; renew the token instead")]
     OfToken,
-    /// More than one commit can end.
+    /// More leases match than one transaction can revoke.
     #[error(
-        "more than {LEASES_REVOKED_AT_ONCE_MAX} leases lie under the prefix: name a longer one"
+        "more than {LEASES_REVOKED_AT_ONCE_MAX} leases match the prefix; use a longer prefix"
     )]
     TooMany,
 }
 
 impl LeaseError {
-    /// What is told of a lease that isn't there, or isn't the caller's.
+    /// Returns the error for a lease that does not exist or that the caller does not own.
     pub(super) fn not_found<A>(permit: &Permit<'_, A>) -> Self {
         match permit.has_sudo() {
             true => Self::NotFound,
@@ -71,7 +72,7 @@ impl LeaseError {
         }
     }
 
-    /// Its class.
+    /// Returns the error's category.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotFound | Self::NotFoundAmongOwn => ErrorKind::NotFound,
@@ -81,7 +82,7 @@ impl LeaseError {
         }
     }
 
-    /// A stable code for programs.
+    /// Returns a stable, machine-readable error code.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::NotFound | Self::NotFoundAmongOwn => "LEASE_NOT_FOUND",

@@ -1,4 +1,4 @@
-//! Grants: a client's own resource, or a credential in another system, put on lease for the caller's token.
+//! Grants leases to the caller's token, on a client-supplied resource or on an external credential.
 
 use super::{
     GrantLease, LeaseError, LeaseInfo, LeasePrecondition,
@@ -18,27 +18,27 @@ use crate::{
     },
 };
 
-/// What is to be put on lease; at which path, the action says.
+/// Parameters of a lease grant. The path comes from the action.
 #[derive(Clone, Debug)]
 pub struct GrantRequest {
-    /// The resource: opaque.
+    /// Opaque data that describes the leased resource.
     pub payload: Secret<Vec<u8>>,
-    /// How long it lives.
+    /// The requested TTL.
     pub ttl: TtlRequest,
-    /// Whether it can be renewed.
+    /// Whether the lease can be renewed.
     pub renewable: bool,
 }
 
-/// A new lease.
+/// A newly granted lease.
 #[derive(Clone, Debug)]
 pub struct Granted {
     /// The lease.
     pub info: LeaseInfo,
-    /// What was given otherwise than it was asked for.
+    /// Warnings about differences between the request and the grant.
     pub warnings: Vec<String>,
 }
 
-/// A lease that is to be.
+/// Parameters for creating any kind of lease.
 pub(super) struct NewLease {
     pub(super) path: Path,
     pub(super) payload: Secret<Vec<u8>>,
@@ -48,9 +48,8 @@ pub(super) struct NewLease {
     pub(super) credential: Option<LeasedCredential>,
 }
 
-/// Puts something on lease. It lives at most as long as the caller's token, however that
-/// ends; its own TTL isn't cut to that, since the token can be renewed: but for a batch token,
-/// which can't.
+/// Grants a lease, which is valid only as long as the caller's token is. The TTL is not capped at
+/// the token's, because the token can be renewed. A batch token cannot, so it does cap the TTL.
 pub fn grant(
     permit: &Permit<'_, GrantLease>,
     request: GrantRequest,
@@ -59,7 +58,7 @@ pub fn grant(
     if request.payload.expose().len() > LEASE_PAYLOAD_BYTES_MAX {
         return Err(LeaseError::argument(
             "payload",
-            format!("at most {LEASE_PAYLOAD_BYTES_MAX} bytes"),
+            format!("must be at most {LEASE_PAYLOAD_BYTES_MAX} bytes"),
         ));
     }
     let new = NewLease {
@@ -73,8 +72,8 @@ pub fn grant(
     lend(permit.context, &permit.caller, new, random)
 }
 
-/// Puts something on lease for a caller's token. A credential that is being made is lent for a short time only: if
-/// nobody says that it is there, its lease ends like any other.
+/// Creates a lease for the caller's token. A credential that is still being issued gets only a
+/// short lease, which expires like any other unless the credential is confirmed.
 pub(super) fn lend(
     context: Context<'_>,
     caller: &Caller,
@@ -121,7 +120,7 @@ pub(super) fn lend(
     let key = barrier.name_chain(record.id.segments());
     note_prefixes(context, &key);
     if view.get::<Leases>(&key)?.is_some() {
-        return Err(LeaseError::argument("path", "try again"));
+        return Err(LeaseError::argument("path", "the generated lease ID is already in use; retry the request"));
     }
     let mut txn = Txn::default();
     quota::admit_lease(view, &mut txn, &key)?;
@@ -163,12 +162,12 @@ pub(super) fn lend(
     })
 }
 
-/// What is to be known of the owner, if it is a batch token.
+/// Returns the owner details to store in the lease if the owner is a batch token.
 fn owner_if_batch(owner: &Entry) -> Option<BatchOwner> {
     owner.is_batch().then(|| token::batch_owner_of(owner))
 }
 
-/// Why a lease is shorter than was asked for.
+/// Returns the warning for a lease whose TTL was capped by its batch token.
 pub(super) fn ends_with_token(left: Ttl) -> String {
-    format!("the lease ends with its batch token, in {left}")
+    format!("the lease expires with its batch token, in {left}")
 }

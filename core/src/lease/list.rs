@@ -1,4 +1,4 @@
-//! Listing and counting, in bounded pages and in storage order. It writes nothing.
+//! Lists and counts leases in bounded pages, in storage order. Read-only.
 
 use std::collections::BTreeMap;
 
@@ -16,49 +16,49 @@ use crate::{
     },
 };
 
-/// A page of a listing.
+/// A page of leases.
 #[derive(Clone, Debug)]
 pub struct Listing {
-    /// The leases of this page that live. There may be none on a page that isn't the last.
+    /// The valid leases on this page. A page can be empty even if it is not the last.
     pub leases: Vec<LeaseInfo>,
-    /// Where the next page begins; `None` after the last.
+    /// Cursor for the next page, or `None` on the last page.
     pub next: Option<NameChain>,
 }
 
-/// A part of a count.
+/// A partial count of leases.
 #[derive(Clone, Debug)]
 pub struct Count {
-    /// How many leases of this part live.
+    /// Number of valid leases in this part.
     pub count: u64,
-    /// The same by what was asked for: by accessor of the token (empty where it has none, or none
-    /// is shown), by path, or by role (empty where there is none).
+    /// The count by group. The key is the token's accessor (empty if absent or hidden), the path,
+    /// or the role (empty if absent).
     pub groups: BTreeMap<String, Group>,
-    /// Where the next part begins; `None` after the last.
+    /// Cursor for the next part, or `None` on the last part.
     pub next: Option<NameChain>,
 }
 
-/// Leases that belong together.
+/// One group in a lease count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// Display name of the token; empty for a path and a role.
+    /// The token's display name. Empty when grouping by path or role.
     pub name: String,
-    /// How many live.
+    /// Number of valid leases in the group.
     pub count: u64,
 }
 
-/// What leases are also counted by.
+/// How to group a lease count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CountBy {
-    /// The token that they belong to.
+    /// By owning token.
     Token,
-    /// The path one segment below the prefix.
+    /// By path, one segment below the prefix.
     Path,
-    /// The role that made the token which they belong to, or that they are of.
+    /// By the role of the token that owns the lease, or that the lease represents.
     Role,
 }
 
-/// Lists the leases under the prefix that the caller may handle, a page at a time: the rows
-/// after `after`, at most `limit` of them.
+/// Returns a page of the leases under the prefix that are visible to the caller, from at most
+/// `limit` rows after `after`.
 pub fn list(
     permit: &Permit<'_, ListLeases>,
     whose: Whose,
@@ -123,7 +123,7 @@ pub fn list_children(
     Ok(listing)
 }
 
-/// Counts the leases under the prefix that the caller may handle, a part at a time.
+/// Counts the leases under the prefix that the caller may manage, one bounded part per call.
 pub fn count(
     permit: &Permit<'_, ListLeases>,
     after: Option<&NameChain>,
@@ -140,7 +140,7 @@ pub fn count(
             (group.name, group.count) = (name, group.count + 1);
         }
     };
-    // Pages, so that payloads aren't held in memory all at once.
+    // Read in pages, so that the payloads are not all in memory at once.
     for _ in 0..COUNT_ROWS_MAX.div_ceil(PAGE_ROWS_MAX) {
         after = walk(permit, after.as_ref(), PAGE_ROWS_MAX, &mut visit)?;
         if after.is_none() {
@@ -154,7 +154,7 @@ pub fn count(
     })
 }
 
-/// Where a lease belongs, and how that is shown.
+/// Returns the key and display name of the lease's group.
 fn group_of(lease: &LeaseInfo, by: CountBy, depth: usize) -> (String, String) {
     match by {
         CountBy::Token => match &lease.owner_accessor {
@@ -162,7 +162,7 @@ fn group_of(lease: &LeaseInfo, by: CountBy, depth: usize) -> (String, String) {
                 let name = lease.owner_name.as_str().to_owned();
                 (accessor.as_str().to_owned(), name)
             }
-            // Batch tokens have none, and that of a token's own lease isn't shown: one group.
+            // Batch tokens have no accessor, and a token lease hides it. These share one group.
             None => Default::default(),
         },
         CountBy::Path => {
@@ -178,7 +178,7 @@ fn group_of(lease: &LeaseInfo, by: CountBy, depth: usize) -> (String, String) {
     }
 }
 
-/// Shows each living lease of one page to `visit`; says where the next page begins.
+/// Calls `visit` for each lease on one page, and returns the cursor for the next page.
 fn walk(
     permit: &Permit<'_, ListLeases>,
     after: Option<&NameChain>,
@@ -187,8 +187,8 @@ fn walk(
 ) -> Result<Option<NameChain>, LeaseError> {
     let prefix = prefix_of(permit, after)?;
     if permit.has_sudo() {
-        // Those of tokens are shown where the prefix says that they are meant: there may be a million of them
-        // among a few others.
+        // Include token leases only if the prefix is a token source path. Otherwise a million of
+        // them could bury a few ordinary leases.
         let beside = match permit.action.prefix().is_some_and(makes_tokens) {
             true => Beside::Tokens,
             false => Beside::Ended,
@@ -199,7 +199,7 @@ fn walk(
     }
 }
 
-/// Where the leases under the prefix lie, which a page must begin in.
+/// Returns the key prefix of the listing, after checking that the cursor is within it.
 fn prefix_of(
     permit: &Permit<'_, ListLeases>,
     after: Option<&NameChain>,
@@ -210,24 +210,24 @@ fn prefix_of(
     });
     match after {
         Some(after) if !after.starts_with(&prefix) => {
-            Err(LeaseError::argument("page_token", "not one of this prefix"))
+            Err(LeaseError::argument("page_token", "does not belong to a listing of this prefix"))
         }
         _ => Ok(prefix),
     }
 }
 
-/// What is listed beside the leases that live.
+/// Additional entries to merge into a listing of valid leases.
 #[derive(Clone, Copy)]
 enum Beside {
     None,
-    /// The leases of tokens.
+    /// Token leases.
     Tokens,
-    /// Those that have ended while another system still has what was on them.
+    /// Terminated leases whose external credentials are not yet revoked.
     Ended,
 }
 
-/// The leases and others, which lie in another table under the same keys: two pages, of which as much is shown as both
-/// have looked at.
+/// Merges a page of leases with a page of additional entries from another table with the same keys.
+/// Only the key range that both pages cover is visited.
 fn walk_all(
     permit: &Permit<'_, ListLeases>,
     prefix: &NameChain,
@@ -288,7 +288,8 @@ fn walk_own(
     let full = rows.len() == limit;
     for row in rows {
         let (_, key) = row.key;
-        // Those of a batch token lie under its parent, too, and aren't the parent's.
+        // A batch token's leases are also indexed under its parent, but the parent does not own
+        // them.
         let lease = context.view.get::<Leases>(&key)?;
         if let Some(row) = lease.filter(|row| row.value.token == *owner)
             && let Some(lease) = living_among(context, row, &mut owners)?

@@ -1,4 +1,4 @@
-//! What a lease looks like to those who may see it. It writes nothing.
+//! Lease lookup. Read-only.
 
 use super::{
     LeaseError, LookupLease, ending,
@@ -10,35 +10,35 @@ use crate::{
     types::{Accessor, DisplayName, LeaseId, RoleName, Secret, Ttl, UnixMillis},
 };
 
-/// A lease as it is shown.
+/// The details of a lease, as returned to callers.
 #[derive(Clone, Debug)]
 pub struct LeaseInfo {
-    /// Its id.
+    /// The lease ID.
     pub id: LeaseId,
-    /// What was put on lease; `None` where it isn't shown.
+    /// The lease's payload, or `None` if it is not disclosed.
     pub payload: Option<Secret<Vec<u8>>>,
-    /// Whether it can be renewed.
+    /// Whether the lease can be renewed.
     pub renewable: bool,
-    /// When it was granted.
+    /// When the lease was granted.
     pub issue_time: UnixMillis,
-    /// When it ends by itself; `None`: never, as a token that has no end.
+    /// When the lease expires. `None` for the lease of a non-expiring token.
     pub expire_time: Option<UnixMillis>,
-    /// When it was renewed last.
+    /// When the lease was last renewed.
     pub last_renewal: Option<UnixMillis>,
-    /// Whole seconds left; `None`: without end.
+    /// Remaining TTL in whole seconds. `None` if the lease never expires.
     pub ttl: Option<Ttl>,
-    /// What it was granted at first; `None`: without end.
+    /// TTL at creation. `None` if the lease never expires.
     pub creation_ttl: Option<Ttl>,
-    /// Accessor of its token, where there is one and it is shown.
+    /// Accessor of the owning token, if it has one and it is disclosed.
     pub owner_accessor: Option<Accessor>,
-    /// Display name of its token.
+    /// Display name of the owning token.
     pub owner_name: DisplayName,
-    /// The role that made its token.
+    /// Role that the owning token was created with.
     pub owner_role: Option<RoleName>,
 }
 
 impl LeaseInfo {
-    /// All but the payload.
+    /// Returns the lease's details without its payload.
     pub(super) fn new(lease: Living, now: UnixMillis) -> Self {
         let record = lease.row.value;
         Self {
@@ -57,7 +57,8 @@ impl LeaseInfo {
     }
 }
 
-/// Looks up a lease, or one that has ended while another system still has what was on it. Its payload is shown to the token that it belongs to, and to no other.
+/// Looks up a lease, including a terminated one whose external credential is not yet revoked. Only
+/// the owning token receives the payload.
 pub fn lookup(permit: &Permit<'_, LookupLease>) -> Result<LeaseInfo, LeaseError> {
     if permit.action.0.is_of_token() {
         let token = token_lease::resolve(permit, &permit.action.0)?;

@@ -1,9 +1,9 @@
-//! The rules of leases, as pure functions, like those of [`token`](crate::token): a permit
-//! goes in, a plan comes out. Nothing here commits, waits or keeps anything.
+//! Lease rules. Like the [`token`](crate::token) rules, they are pure functions from a permit to a
+//! plan. Nothing here commits, blocks or holds state.
 //!
-//! A lease lives if its record exists, its expiry isn't past, no tombstone on a prefix kills
-//! it, and the token that it was granted to lives. That is decided at every use. What was on it in another system
-//! ends after it ([`credential`]).
+//! A lease is valid if its record exists, it has not expired, no prefix tombstone revokes it, and
+//! its token is valid. This is checked on every use. An external credential is revoked
+//! asynchronously after its lease terminates (see [`credential`]).
 
 mod action;
 mod cleanup;

@@ -1,5 +1,5 @@
-//! What is on lease, for others than its owner: whoever has `read` on `sys/leases/payload/<id>`.
-//! Who may read it is told of it, too, if it asks: in lists and watches. It writes nothing.
+//! Read-only access to lease payloads for tokens other than the owner, which requires `read` on
+//! `sys/leases/payload/<id>`. Such a token can also request these leases in lists and watches.
 
 use super::{LeaseError, LeaseInfo, ReadPayload, entry::find};
 use crate::{
@@ -8,23 +8,22 @@ use crate::{
     types::{LeaseId, Secret},
 };
 
-/// The logical path by which policies grant what is on this lease.
+/// Returns the policy path that controls access to the lease's payload.
 pub(super) fn path_of(id: &LeaseId) -> String {
     format!("sys/leases/payload/{}", id.text())
 }
 
-/// Whether these policies let somebody read what is on this lease.
+/// Returns whether the ACL allows reading the lease's payload.
 pub(crate) fn is_readable(acl: &Acl, id: &LeaseId) -> bool {
     let path = path_of(id);
     let permit = acl.decide(&path, Operation::Read, None).into_permit();
     permit.is_ok_and(|permit| permit.wrapping().admit(None))
 }
 
-/// Shows a lease with what is on it, whose ever it is; its owner's accessor isn't the reader's
-/// business.
+/// Returns a lease with its payload, regardless of its owner. The owner's accessor is withheld.
 ///
 /// # Errors
-/// There is no such lease, or it is that of a token, on which there is nothing.
+/// Fails if the lease does not exist or is a token lease, which has no payload.
 pub fn payload(permit: &Permit<'_, ReadPayload>) -> Result<LeaseInfo, LeaseError> {
     let context = permit.context;
     let lease = find(context, &permit.action.0)?.ok_or(LeaseError::NotFound)?;
@@ -35,7 +34,7 @@ pub fn payload(permit: &Permit<'_, ReadPayload>) -> Result<LeaseInfo, LeaseError
     })
 }
 
-/// What is on a lease, as long as it lives.
+/// Returns the lease's payload if the lease is valid.
 pub(crate) fn payload_of(
     context: Context<'_>,
     id: &LeaseId,

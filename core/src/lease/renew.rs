@@ -1,4 +1,4 @@
-//! Renewal: another end for a living lease, counted from now. It never revives one.
+//! Lease renewal. The new expiry time is measured from now. A terminated lease is never revived.
 
 use super::{
     LeaseError, LeaseInfo, LeasePrecondition, RenewLease, credential, entry::resolve,
@@ -13,11 +13,12 @@ use crate::{
 /// A renewed lease.
 #[derive(Clone, Debug)]
 pub struct Renewed {
-    /// The lease, with its new end.
+    /// The lease, with its new expiry time.
     pub info: LeaseInfo,
-    /// What was given otherwise than it was asked for.
+    /// Warnings about differences between the request and the renewal.
     pub warnings: Vec<String>,
-    /// What it is on in another system, if it is: that must agree before anything is written.
+    /// The lease's external credential, if any. The external system must accept the renewal before
+    /// it is committed.
     pub credential: Option<CredentialRecord>,
 }
 
@@ -35,7 +36,8 @@ pub fn renew(
     let mut lease = resolve(permit, id)?;
     let own = *permit.caller.entry().hash();
     if permit.caller.is_spent() && lease.row.value.owners().any(|token| token == own) {
-        // It ends with its token, or with the parent of its batch token, in this very transaction.
+        // This same transaction revokes the lease, along with its token or its batch token's
+        // parent.
         return Err(LeasePrecondition::LastUse.into());
     }
     let record = &mut lease.row.value;

@@ -1,5 +1,5 @@
-//! Revocation: of one lease, or in one transaction of all under a prefix. From its commit on
-//! they are refused everywhere; what it leaves on disk, clean-up removes.
+//! Revokes one lease, or all leases under a prefix, in one transaction. They are invalid on every
+//! node once it commits. Cleanup deletes any remaining records later.
 
 use super::{
     LeaseError, LeasePrecondition, RevokeLease, RevokePrefix,
@@ -16,8 +16,8 @@ use crate::{
     types::{Path, limits::LEASES_REVOKED_AT_ONCE_MAX},
 };
 
-/// Revokes a lease. One that has ended while another system still has what was on it is found, too: whoever revokes it
-/// waits for that.
+/// Revokes a lease. Also accepts a terminated lease whose external credential is not yet revoked,
+/// so that the caller can wait for that revocation.
 pub fn revoke(
     permit: &Permit<'_, RevokeLease>,
     random: &mut dyn Random,
@@ -42,24 +42,25 @@ pub fn revoke(
     Ok(Plan { txn, response: () })
 }
 
-/// Revokes a token by its lease.
+/// Revokes a token by its lease ID.
 fn revoke_token(
     permit: &Permit<'_, RevokeLease>,
     random: &mut dyn Random,
 ) -> Result<Plan<()>, LeaseError> {
     let token = token_lease::resolve(permit, &permit.action.0)?;
     let mut txn = Txn::default();
-    // At its last use it is gone already.
+    // A caller on its last use is already being revoked.
     if !(permit.caller.is_spent() && token.hash() == permit.caller.entry().hash()) {
         token::end_token(permit.context, &mut txn, &token, random)?;
     }
     Ok(Plan { txn, response: () })
 }
 
-/// Revokes the leases under a prefix that the caller may handle, and with `sudo` the tokens that
-/// were made under it. With `sudo` that is one
-/// tombstone, whatever their number. Without it the caller's own are deleted at once: a
-/// tombstone of every token's would fill the memory of every node, so their number is bounded.
+/// Revokes the leases under a prefix that the caller may manage.
+///
+/// With `sudo`, one tombstone revokes any number of leases, and tokens issued under the prefix are
+/// revoked too. Without it, the caller's own leases are deleted immediately, up to a limit: letting
+/// every token write tombstones could exhaust the memory of every node.
 pub fn revoke_prefix(
     permit: &Permit<'_, RevokePrefix>,
     random: &mut dyn Random,
@@ -78,7 +79,7 @@ pub fn revoke_prefix(
     Ok(Plan { txn, response: () })
 }
 
-/// Ends all leases under a prefix by one tombstone.
+/// Revokes all leases under a prefix with one tombstone.
 pub(crate) fn mark(
     context: Context<'_>,
     prefix: &Path,
@@ -87,8 +88,8 @@ pub(crate) fn mark(
     let barrier = context.view.barrier();
     let chain = barrier.name_chain(prefix.segments());
     let mut txn = Txn::default();
-    // Without a lease there is nothing to mark. One that is granted meanwhile sends the
-    // transaction back: the range counts as read.
+    // No tombstone is needed if there is no lease. The range enters the read set, so a concurrent
+    // grant causes a conflict.
     let first = context
         .view
         .scan::<Leases>(range_of::<Leases>(chain.as_bytes()), 1)?;
@@ -127,7 +128,8 @@ fn revoke_own(
     for row in rows {
         let (_, key) = row.key;
         let lease = view.get::<Leases>(&key)?;
-        // Those of a batch token lie under its parent, too, and aren't the parent's.
+        // A batch token's leases are also indexed under its parent, but the parent does not own
+        // them.
         if let Some(lease) = lease.filter(|row| row.value.token == *permit.caller.entry().hash()) {
             remove(view.barrier(), txn, &lease, ended);
         }

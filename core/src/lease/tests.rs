@@ -1,5 +1,5 @@
-//! The rules of leases together: scenes with one point each, races, and a random walk
-//! compared with a naive model.
+//! Tests of the lease rules: single scenarios, races, and random operations checked against a naive
+//! model.
 
 mod credentials;
 mod model;
@@ -33,7 +33,7 @@ fn reason<T>(result: Result<T, LeaseError>) -> &'static str {
     }
 }
 
-/// The calls of leases, each by a caller.
+/// Lease operations, each performed as a given caller.
 impl TestCluster {
     fn grant(
         &mut self,
@@ -93,7 +93,7 @@ impl TestCluster {
         })
     }
 
-    /// All ids that are listed, over pages of `limit`; the count is checked, too.
+    /// Lists all lease IDs in pages of `limit`, and checks that the counts agree.
     fn leases_of(&self, caller: &TokenId, prefix: &str, limit: usize) -> Vec<String> {
         let prefix = Some(prefix).filter(|prefix| !prefix.is_empty()).map(path);
         let (mut ids, mut after) = (Vec::new(), None);

@@ -1,5 +1,5 @@
-//! The leases of tokens, as those who handle leases see them: the caller's own, with `sudo` any.
-//! They are listed and looked up beside other leases, and end with them; they aren't renewed here.
+//! Presents tokens as leases: the caller's own, or with `sudo` any. Token leases are listed, looked
+//! up and revoked like other leases, but cannot be renewed through the lease API.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use crate::{
     types::LeaseId,
 };
 
-/// The living token of this lease id that the caller may handle. Unknown, ended and foreign ones
-/// give the same error.
+/// Returns the valid token behind a lease ID, if the caller may manage it. Unknown and terminated
+/// tokens, and those the caller may not manage, all produce the same error.
 pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<Entry, LeaseError> {
     let (context, view) = (permit.context, permit.context.view);
     let key = view.barrier().name_chain(id.segments());
@@ -21,7 +21,7 @@ pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<Entry, 
     };
     let caller = &permit.caller;
     if row.value == *caller.entry().hash() {
-        // One that has paid knows itself better than the rows do.
+        // If the caller has just spent a use, its entry is newer than the stored row.
         return Ok(caller.entry().clone());
     }
     let token = live(context, &row.value)?;
@@ -30,14 +30,14 @@ pub(super) fn resolve<A>(permit: &Permit<'_, A>, id: &LeaseId) -> Result<Entry, 
         .ok_or_else(|| LeaseError::not_found(permit))
 }
 
-/// Whether the row leads to the token that it was written for.
+/// Returns whether the index row at `key` was written for this token.
 fn is_of<A>(permit: &Permit<'_, A>, token: &Entry, key: &NameChain) -> bool {
     let barrier = permit.context.view.barrier();
     key_of_token_lease(barrier, token.hash(), &token.record().path) == *key
 }
 
-/// A token's lease as it is shown. The accessor is shown to the token itself alone: who may handle
-/// leases need not be one who may handle tokens.
+/// Returns the details of a token's lease. Only the token itself sees its accessor, because
+/// permission to manage leases does not imply permission to manage tokens.
 pub(super) fn info<A>(permit: &Permit<'_, A>, id: LeaseId, token: &Entry) -> LeaseInfo {
     let record = token.record();
     let own = token.hash() == permit.caller.entry().hash();
@@ -56,8 +56,8 @@ pub(super) fn info<A>(permit: &Permit<'_, A>, id: LeaseId, token: &Entry) -> Lea
     }
 }
 
-/// The living leases of tokens under a prefix after `after`, by their place, of at most `limit`
-/// rows; and the last row that was looked at, if there may be more.
+/// Returns the valid token leases under a prefix, by key, from at most `limit` rows after `after`.
+/// Also returns the last key visited if more rows may follow.
 pub(super) fn page(
     permit: &Permit<'_, ListLeases>,
     prefix: &NameChain,

@@ -1,5 +1,6 @@
-//! The names of a mount's secrets: put in place with the first secret of a name, taken away
-//! with the last, listed one level at a time or all of them. It knows no secret and no engine.
+//! The directory tree of a mount's secret names. A name is added with the first secret that uses it
+//! and removed with the last. Names can be listed by level or recursively. This module knows
+//! nothing about secret values or engines.
 
 mod tree;
 mod walk;

@@ -1,4 +1,4 @@
-//! The tree of names compared with a plain set of paths.
+//! Checks the name tree against a plain set of paths.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ fn remove(world: &mut TestCluster, mount: MountId, path: &str) {
     });
 }
 
-/// All names of a folder, over pages of `limit`, sorted.
+/// Lists all names in a directory in pages of `limit`, and sorts them.
 fn list(world: &TestCluster, mount: MountId, folder: &str, limit: usize) -> Vec<String> {
     let segments: Vec<_> = folder.split('/').filter(|part| !part.is_empty()).collect();
     let view = View::new(&world.store, &world.barrier);
@@ -57,7 +57,8 @@ fn list(world: &TestCluster, mount: MountId, folder: &str, limit: usize) -> Vec<
     names
 }
 
-/// All secrets below a folder, over pages of `limit` rows. After each page `meanwhile` may change the state.
+/// Lists all secrets under a directory in pages of `limit` rows. `between_pages` may change the
+/// state after each page.
 fn walk(
     world: &mut TestCluster,
     mount: MountId,
@@ -81,7 +82,7 @@ fn walk(
     }
 }
 
-/// What a listing of these paths must show.
+/// Returns the expected listing of a directory, given all paths.
 fn expected(paths: &BTreeSet<String>, folder: &str) -> Vec<String> {
     let prefix = match folder {
         "" => String::new(),
@@ -100,8 +101,7 @@ fn expected(paths: &BTreeSet<String>, folder: &str) -> Vec<String> {
 proptest! {
     #![proptest_config(crate::testing::cases(48))]
 
-    /// Planted bugs: a folder stays when its last name goes; a folder goes while another name
-    /// is in it. Both caught.
+    /// A directory must be removed with its last name, and no earlier.
     #[test]
     fn the_tree_shows_what_a_set_of_paths_shows(
         seed in any::<u64>(),
@@ -130,7 +130,7 @@ proptest! {
         for path in paths {
             remove(&mut world, mount, &path);
         }
-        // Nothing is left behind.
+        // No rows remain.
         prop_assert!(world.rows::<SecretNames>().is_empty());
     }
 }
@@ -145,8 +145,8 @@ fn equal_names_in_two_mounts_look_different() {
     assert_ne!(key(one), Place::new(&world.barrier, one, &["b"]).key().1);
 }
 
-/// Who goes through a tree in pages sees all that is there the whole time, each once, whatever goes
-/// meanwhile: also the folder that the page before ended in.
+/// A paged walk returns every name that exists throughout exactly once, even if the directory that
+/// the previous page ended in is deleted.
 #[test]
 fn a_walk_goes_on_where_a_folder_has_gone() {
     let mut world = TestCluster::new(2);
@@ -159,7 +159,7 @@ fn a_walk_goes_on_where_a_folder_has_gone() {
     }
     let whole = walk(&mut world, mount, "", 100, |_| {});
     assert_eq!(whole.len(), 12);
-    // The first page ends in the middle of the first folder, which goes then.
+    // The first page ends inside the first directory, which is then deleted.
     let (first, _) = whole[0].split_once('/').unwrap();
     let mut gone = Some(["x", "y", "z"].map(|name| format!("{first}/in/{name}")));
     let seen = walk(&mut world, mount, "", 3, |world| {

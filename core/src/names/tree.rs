@@ -1,7 +1,7 @@
-//! The folders of a mount, as rows of [`SecretNames`].
+//! A mount's directories, stored as rows of [`SecretNames`].
 //!
-//! Every change rests on what it read: two changes that touch the same folder's last name send
-//! one another back; those that find their folders in place don't.
+//! Every change depends on the rows that it read. Two changes conflict if they involve a
+//! directory's last name, but not if their directories already exist and remain.
 
 use std::fmt;
 
@@ -15,28 +15,29 @@ use crate::{
     types::{MountId, limits::PAGE_ROWS_MAX},
 };
 
-/// A name in a mount: the mount itself, a folder or a secret. `Debug` doesn't show it.
+/// A location in a mount's name tree: the mount's root, a directory or a secret. `Debug` hides the
+/// path.
 #[derive(Clone)]
 pub struct Place<'a> {
     mount: MountId,
-    /// The segments with their hashes, from the top.
+    /// The path segments and their hashes, starting at the root.
     steps: Vec<(&'a str, NameHash)>,
 }
 
 impl fmt::Debug for Place<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Place")
+        f.debug_struct("NamePath")
             .field("mount", &self.mount)
             .finish_non_exhaustive()
     }
 }
 
-/// A page of a listing. `Debug` shows no name.
+/// A page of a directory listing. `Debug` hides the names.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NamePage {
-    /// The names; folders end in "/".
+    /// The names. Directories end in "/".
     pub names: Vec<String>,
-    /// Where the next page begins; `None` after the last.
+    /// Cursor for the next page, or `None` on the last page.
     pub next: Option<NameHash>,
 }
 
@@ -49,7 +50,7 @@ impl fmt::Debug for NamePage {
 }
 
 impl<'a> Place<'a> {
-    /// The place of these segments; of none: the mount itself.
+    /// Creates the path with these segments. No segments means the mount's root.
     pub fn new(barrier: &Barrier, mount: MountId, segments: &[&'a str]) -> Self {
         let mut hash = top(mount);
         let step = |segment: &&'a str| {
@@ -62,7 +63,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// The key of what belongs to this name.
+    /// Returns the key under which this name's records are stored.
     pub fn key(&self) -> SecretKey {
         (self.mount, self.hash())
     }
@@ -71,7 +72,7 @@ impl<'a> Place<'a> {
         self.steps.last().map_or(top(self.mount), |(_, hash)| *hash)
     }
 
-    /// The key of the name at this depth, from 0.
+    /// Returns the key of the name row at `depth`, counted from 0.
     fn name_key(&self, depth: usize) -> Option<SecretNameKey> {
         let (_, name) = self.steps.get(depth)?;
         let folder = match depth.checked_sub(1) {
@@ -85,7 +86,7 @@ impl<'a> Place<'a> {
         })
     }
 
-    /// Puts the name in place as a secret, and all above it as folders.
+    /// Adds this name as a secret, and its ancestors as directories.
     pub fn add(
         &self,
         view: &View<'_>,
@@ -118,7 +119,7 @@ impl<'a> Place<'a> {
         Ok(())
     }
 
-    /// Takes the secret's name away, and the folders above it that hold nothing else.
+    /// Removes this secret's name, and any ancestor directories that become empty.
     pub fn remove(
         &self,
         view: &View<'_>,
@@ -144,7 +145,7 @@ impl<'a> Place<'a> {
                 break;
             }
             txn.delete::<SecretNames>(&key);
-            // One that is added meanwhile sends this back: the range counts as read.
+            // The range enters the read set, so a concurrently added name causes a conflict.
             let folder = folder_range(self.mount, &key.folder);
             let left = view.scan::<SecretNames>(folder, 2)?;
             if left.iter().any(|other| other.key != key) {
@@ -154,7 +155,7 @@ impl<'a> Place<'a> {
         Ok(())
     }
 
-    /// The names in this folder after `after`, at most `limit` rows of them.
+    /// Lists the names in this directory, from at most `limit` rows after `after`.
     pub fn list(
         &self,
         view: &View<'_>,
@@ -184,18 +185,18 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Why a name could not be put in place or taken away.
+/// An error from adding or removing a name.
 #[derive(Debug, thiserror::Error)]
 pub enum NameError {
-    /// The state can't be read.
+    /// The state cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A value can't be sealed.
+    /// A value cannot be encrypted.
     #[error(transparent)]
     Seal(#[from] BarrierError),
 }
 
-/// What stands for the mount itself.
+/// Returns the hash of the mount's root directory.
 fn top(mount: MountId) -> NameHash {
     NameHash::of_mount(&mount)
 }
@@ -205,7 +206,7 @@ fn folder_range(mount: MountId, folder: &NameHash) -> (bytes::Bytes, bytes::Byte
     range_of::<SecretNames>(&prefix)
 }
 
-/// The names in a folder behind this one.
+/// Returns the key range of a directory's names after `after`.
 pub(super) fn range_behind(
     mount: MountId,
     folder: NameHash,

@@ -1,5 +1,5 @@
-//! All secrets below a folder, whatever folders they are in: each folder before what stands behind it.
-//! Nothing counts as read, for no write rests on such a list.
+//! Recursive, depth-first listing of the secrets under a directory. Nothing enters the read set,
+//! because no write depends on such a listing.
 
 use std::vec::IntoIter;
 
@@ -10,23 +10,24 @@ use crate::{
     types::{MountId, limits::PAGE_ROWS_MAX},
 };
 
-/// A page of such a list. It has no `Debug`: names are shown to who may list them.
+/// A page of a recursive listing. It has no `Debug`, because names are only for callers that may
+/// list them.
 pub struct PathPage {
-    /// Paths from the folder on, in no order of theirs.
+    /// Paths relative to the listed directory, unsorted.
     pub paths: Vec<String>,
-    /// The row that was passed last, below the folder: the next page begins behind it. Empty after the
-    /// last page.
+    /// Cursor for the next page: the last row visited, relative to the listed directory. Empty on
+    /// the last page.
     pub next: NameChain,
 }
 
-/// A folder on the way down to where a walk is.
+/// A directory on the walk's stack.
 struct Level {
     folder: NameHash,
-    /// Its path, with a slash at its end; empty for the folder that the walk began in.
+    /// The directory's path with a trailing slash. Empty for the starting directory.
     path: String,
-    /// The name that was passed last.
+    /// The last name visited.
     passed: Option<NameHash>,
-    /// What was read of the names behind it, and whether there may be more.
+    /// Buffered rows after that name. `has_more` is set if further rows may follow them.
     rows: IntoIter<Row<SecretNames>>,
     goes_on: bool,
 }
@@ -42,7 +43,7 @@ impl Level {
         }
     }
 
-    /// The next name in the folder, which is passed by that.
+    /// Advances to the next name in the directory and returns its row.
     fn pass(
         &mut self,
         view: &View<'_>,
@@ -61,15 +62,16 @@ impl Level {
         Ok(row)
     }
 
-    /// The path of a name in it.
+    /// Returns the path of a name in this directory.
     fn path_of(&self, name: &str) -> String {
         [&self.path, name].concat()
     }
 }
 
 impl Place<'_> {
-    /// The secrets in all levels below this folder, behind the row that `after` leads to. At most `limit`
-    /// rows are passed, folders too: a page may hold no path and not be the last one.
+    /// Recursively lists the secrets under this directory, starting after the cursor `after`. At
+    /// most `limit` rows are visited, including directories, so a page can be empty even if it is
+    /// not the last.
     pub fn walk(
         &self,
         view: &View<'_>,
@@ -101,7 +103,8 @@ impl Place<'_> {
         })
     }
 
-    /// The folders from this one to where the page before ended. What has gone since has nothing below it.
+    /// Rebuilds the stack of directories down to the cursor. It stops at a directory that has since
+    /// been deleted.
     fn levels(&self, view: &View<'_>, after: &NameChain) -> Result<Vec<Level>, ReadError> {
         let (mount, mut folder) = self.key();
         let mut levels = vec![Level::new(folder, String::new())];

@@ -1,7 +1,8 @@
-//! Table `accessor`: from an accessor to its token, and the order of listings.
+//! Table `accessor`: maps an accessor to its token, and defines the order of token listings.
 //!
-//! Key: the hash of the accessor. Value: sealed; the hash of the token, and the accessor
-//! in clear, so that it can be listed. Lifetime: as the record of its token.
+//! - Key: the accessor's hash.
+//! - Value (encrypted): the token's hash, and the accessor itself so that it can be listed.
+//! - Lifetime: same as the token's record.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -13,15 +14,15 @@ use crate::{
     types::Accessor,
 };
 
-/// The table.
+/// The index of tokens by accessor.
 pub enum Accessors {}
 
-/// Where an accessor leads.
+/// An accessor and the token that it refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessorRecord {
     /// The accessor.
     pub accessor: Accessor,
-    /// The token.
+    /// The token's hash.
     pub token: TokenHash,
 }
 

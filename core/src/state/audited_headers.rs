@@ -1,7 +1,8 @@
-//! Table `audited_headers`: headers of HTTP requests that audit records show.
+//! Table `audited_headers`: the HTTP request headers to include in audit records.
 //!
-//! Key: fixed. Value: sealed; their names in lower case, each with whether a hash stands for its value.
-//! Lifetime: from the first one on.
+//! - Key: fixed.
+//! - Value (encrypted): lower-case header names, each with whether its value is hashed.
+//! - Lifetime: from the first audited header.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
 
-/// The table.
+/// The table of audited request headers.
 pub enum AuditedHeaders {}
 
 impl Table for AuditedHeaders {

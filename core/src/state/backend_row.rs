@@ -1,8 +1,9 @@
-//! Table `backend row`: what backends keep, but for kv, which has tables of its own.
+//! Table `backend row`: storage for all backends except kv, which has its own tables.
 //!
-//! Key: id of the mount, kind of the record, keyed hash of its name; or of the name of a group, and of its own
-//! there, so that a group is a range. Value: sealed; the name and the record, whose meaning its backend knows.
-//! Lifetime: until the backend deletes it, or the unmount.
+//! - Key: mount ID, record kind, and the keyed hash of the name. For a record in a group, the hash
+//!   of the group's name and then of its own, so that a group is a key range.
+//! - Value (encrypted): the name, and data that only the backend interprets.
+//! - Lifetime: until the backend deletes it or the mount is removed.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -14,24 +15,24 @@ use crate::{
     types::{MountId, Secret},
 };
 
-/// The table.
+/// The table of backend records.
 pub enum BackendRows {}
 
-/// What a record of a backend is found by.
+/// The key of a backend record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackendKey {
-    /// Whose it is.
+    /// The mount that owns the record.
     pub mount: MountId,
-    /// Its kind, which the backend gives.
+    /// The record kind, defined by the backend.
     pub kind: u8,
-    /// Its name, hashed; where it is in a group, the group's.
+    /// Hash of the record's name, or of its group's name.
     pub name: NameHash,
-    /// Its name in that group, hashed.
+    /// Hash of the record's name within the group.
     pub member: Option<NameHash>,
 }
 
 impl BackendKey {
-    /// The key of the record of this kind and name.
+    /// Returns the key of the record with this kind and name.
     pub fn new(barrier: &Barrier, mount: MountId, kind: u8, name: &str) -> Self {
         Self {
             mount,
@@ -41,7 +42,7 @@ impl BackendKey {
         }
     }
 
-    /// The key of the record of this name in the group that has this key.
+    /// Returns the key of the named member of the group that this key identifies.
     pub fn member(self, barrier: &Barrier, name: &str) -> Self {
         Self {
             member: Some(barrier.name_hash(&self.name, name)),
@@ -50,12 +51,12 @@ impl BackendKey {
     }
 }
 
-/// A record of a backend. It has no `Debug`: it may be a secret.
+/// A backend record. It has no `Debug`, because it may contain a secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BackendRecord {
-    /// Its name in clear.
+    /// The record's plaintext name.
     pub name: String,
-    /// The record as its backend encodes it.
+    /// The record, in the backend's encoding.
     pub data: Secret<Vec<u8>>,
 }
 

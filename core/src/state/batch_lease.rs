@@ -1,23 +1,24 @@
-//! Table `batch_lease`: the leases of batch tokens, by the path that made their token, so that they
-//! are found when that path is revoked: nothing else is stored of a batch token.
+//! Table `batch_lease`: indexes the leases of batch tokens by the token's source path. Batch tokens
+//! are not stored, so this is how revoking a source path finds their leases.
 //!
-//! Key: the hashes of the path's segments, a hash of zeros, the lease's key. Value: none. It is
-//! written with the lease and never again, so that it is exactly as old. Lifetime: as the lease's
-//! record.
+//! - Key: the hashes of the path's segments, an all-zero hash, and the lease key.
+//! - Value: none. The row is written only once, with the lease, so both have the same create
+//!   revision.
+//! - Lifetime: same as the lease's record.
 
 use zeroize::Zeroizing;
 
 use super::table::Table;
 use crate::barrier::{NameChain, NameHash};
 
-/// The table.
+/// The index of batch token leases by source path.
 pub enum BatchLeases {}
 
 impl Table for BatchLeases {
     const ID: u8 = 63;
     const NAME: &'static str = "batch_lease";
     const SEALED: bool = false;
-    /// The token's path, and the lease.
+    /// The token's source path and the lease key.
     type Key = (NameChain, NameChain);
     type Value = ();
 

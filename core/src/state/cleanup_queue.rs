@@ -1,22 +1,25 @@
-//! Table `leftover`: what has ended, and may have left rows behind that nothing else leads to.
+//! Table `leftover`: cleanup tasks for revoked paths and deleted tokens, whose remaining rows could
+//! not be found otherwise.
 //!
-//! Key: the kind, the hashes that stand for it. Value: none. Its age is that of the end: what is
-//! younger isn't left over. Lifetime: until clean-up has found nothing more.
+//! - Key: the task kind, and the hashes of the path or token.
+//! - Value: none. The row's revision is that of the revocation; newer rows are not cleaned up.
+//! - Lifetime: until cleanup finds nothing more to delete.
 
 use zeroize::Zeroizing;
 
 use super::table::{Table, strip};
 use crate::barrier::{NameChain, TokenHash};
 
-/// The table.
+/// The queue of cleanup tasks.
 pub enum CleanupQueue {}
 
-/// What has ended.
+/// A pending cleanup task.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CleanupTask {
-    /// A source path was revoked: tokens that were made under it, and leases of batch tokens.
+    /// A source path was revoked. Delete the tokens issued under it and the leases of its batch
+    /// tokens.
     Path(NameChain),
-    /// A token's record is gone: what it kept in its cubbyhole.
+    /// A token's record was deleted. Delete its cubbyhole secrets.
     Cubbyhole(TokenHash),
 }
 
@@ -24,7 +27,7 @@ const PATH: u8 = 1;
 const CUBBYHOLE: u8 = 2;
 
 impl CleanupQueue {
-    /// Whether a storage key is one of this table.
+    /// Returns whether a storage key belongs to this table.
     pub fn concerns(key: &[u8]) -> bool {
         strip::<Self>(key).is_some()
     }

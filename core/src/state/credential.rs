@@ -1,8 +1,9 @@
-//! Table `credential`: what exists in another system because of a lease.
+//! Table `credential`: credentials that exist in an external system under a lease.
 //!
-//! Key: that of the lease. Value: sealed; whose it is, and what it takes to renew and to end it. Lifetime: it is
-//! written before anything is done in the other system, and goes when that has let the credential go, or an
-//! operator has: it may outlive the lease.
+//! - Key: the lease key.
+//! - Value (encrypted): the owner, and the data needed to renew and revoke the credential.
+//! - Lifetime: written before the first external call. Deleted when the external system has revoked
+//!   the credential, or an operator forces revocation, so it can outlive the lease.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -17,44 +18,46 @@ use crate::{
     types::{LeaseId, MountId, Path, Secret, Ttl, UnixMillis},
 };
 
-/// The table.
+/// The table of external credentials.
 pub enum Credentials {}
 
-/// A credential in another system.
+/// A credential in an external system.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialRecord {
-    /// The lease that it is on.
+    /// The credential's lease.
     pub lease: LeaseId,
-    /// The mount that made it.
+    /// The mount that issued it.
     pub mount: MountId,
-    /// The connection of that mount.
+    /// The name of the mount's connection.
     pub connection: String,
-    /// The token that the lease belongs to.
+    /// The token that owns the lease.
     pub token: TokenHash,
     /// When the lease was granted.
     pub created: UnixMillis,
-    /// What its backend needs to renew and to end it.
+    /// Data that the backend needs to renew and revoke the credential.
     pub data: Secret<Vec<u8>>,
-    /// Until then the call that makes it may still take effect there; `None`: that call has ended.
+    /// The time until which the call that creates the credential may still take effect. `None` once
+    /// that call has finished.
     pub unsettled_until: Option<UnixMillis>,
-    /// Attempts to end it that the other system refused.
+    /// Number of revocation attempts that the external system rejected.
     pub refusals: u32,
-    /// Why it refused the last one, and when.
+    /// The error and time of the last rejected attempt.
     pub refused: Option<(String, UnixMillis)>,
-    /// Where it waits for the next attempt; `None`: where the end of its lease put it.
+    /// The queue position of the next attempt. `None` if it has not moved since its lease
+    /// terminated.
     pub queued: Option<(Stage, UnixMillis)>,
 }
 
-/// What a lease says of the credential that it is on.
+/// The part of a lease record that describes its credential.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeasedCredential {
-    /// The mount that made it.
+    /// The mount that issued the credential.
     pub mount: MountId,
-    /// Stands for the connection of that mount.
+    /// Hash of the connection's name.
     pub connection: NameHash,
-    /// It is being made: nobody has been given it.
+    /// Whether the credential is still being created and has not been returned to the caller.
     pub issuing: bool,
-    /// The longest life of the lease, if its mount allows that much.
+    /// The lease's max TTL, further capped by the mount's.
     pub max_ttl: Option<Ttl>,
 }
 

@@ -1,9 +1,10 @@
-//! Table `credential_queue`: credentials in other systems by their connection, in the order in which they are to be
-//! ended there.
+//! Table `credential_queue`: external credentials by connection, in revocation order.
 //!
-//! Key: id of the mount, keyed hash of the connection's name, the stage, when (ms, big endian), the key of the
-//! lease. Value: none. Lifetime: as the credential; whoever acts on a row looks at the credential first, and only
-//! deletes the row if there is none any more.
+//! - Key: mount ID, keyed hash of the connection's name, stage, due time (ms, big-endian), lease
+//!   key.
+//! - Value: none.
+//! - Lifetime: same as the credential. Consumers read the credential first, and just delete the row
+//!   if it no longer exists.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;
@@ -14,33 +15,33 @@ use crate::{
     types::{MountId, UnixMillis},
 };
 
-/// The table.
+/// The revocation queue of external credentials.
 pub enum CredentialQueue {}
 
-/// A connection to another system.
+/// Identifies a connection to an external system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionKey {
-    /// The mount that it belongs to.
+    /// The mount that the connection belongs to.
     pub mount: MountId,
-    /// Stands for its name.
+    /// Hash of the connection's name.
     pub name: NameHash,
 }
 
-/// How far the end of a credential is.
+/// A credential's revocation stage. Lower values are processed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// Somebody has ended its lease, or the token that this belonged to. It goes first.
+    /// The lease or its token was explicitly revoked.
     Revoked = 1,
-    /// Its lease has reached its end.
+    /// The lease has expired.
     Expired = 2,
-    /// The other system has refused to end it many times. It is tried all the same, now and then.
+    /// Revocation has failed many times. It is still retried occasionally.
     Irrevocable = 3,
-    /// Its lease lives.
+    /// The lease is still valid.
     Live = 4,
 }
 
 impl Stage {
-    /// The stages in which it is to be ended, the first one first.
+    /// The stages that require revocation, in priority order.
     pub const ENDED: [Self; 3] = [Self::Revoked, Self::Expired, Self::Irrevocable];
 
     pub(super) fn of(number: u8) -> Option<Self> {
@@ -49,16 +50,16 @@ impl Stage {
     }
 }
 
-/// A credential in its place.
+/// A credential's position in the revocation queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QueuedCredential {
-    /// Where it exists.
+    /// The connection through which the credential was created.
     pub connection: ConnectionKey,
-    /// How far its end is.
+    /// The revocation stage.
     pub stage: Stage,
-    /// When that is to be tried next.
+    /// When the next revocation attempt is due.
     pub at: UnixMillis,
-    /// The key of its lease.
+    /// The lease key.
     pub lease: NameChain,
 }
 
@@ -69,23 +70,23 @@ impl ConnectionKey {
 }
 
 impl CredentialQueue {
-    /// Whether a storage key is that of a credential that is to be ended.
+    /// Returns whether a storage key belongs to a credential that awaits revocation.
     pub fn is_ended(key: &[u8]) -> bool {
         let row = strip::<Self>(key).and_then(Self::read_key);
         row.is_some_and(|row| row.stage != Stage::Live)
     }
 
-    /// All credentials of a mount.
+    /// Returns the key range of a mount's credentials.
     pub fn of_mount(mount: &MountId) -> (Bytes, Bytes) {
         range_of::<Self>(mount.as_bytes())
     }
 
-    /// All credentials of a connection.
+    /// Returns the key range of a connection's credentials.
     pub fn of_connection(connection: &ConnectionKey) -> (Bytes, Bytes) {
         range_of::<Self>(&connection.bytes())
     }
 
-    /// Those of a connection in this stage.
+    /// Returns the key range of a connection's credentials in one stage.
     pub fn in_stage(connection: &ConnectionKey, stage: Stage) -> (Bytes, Bytes) {
         let mut prefix = connection.bytes();
         prefix.push(stage as u8);

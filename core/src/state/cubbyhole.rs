@@ -1,10 +1,12 @@
-//! Table `cubbyhole`: how much a token keeps for itself. What it keeps lies in
-//! [`CubbyholeSecrets`](super::CubbyholeSecrets); versions before that table kept it here, and it
-//! stays here until the token writes.
+//! Table `cubbyhole`: the size of a token's cubbyhole. The secrets are in
+//! [`CubbyholeSecrets`](super::CubbyholeSecrets). Older versions stored them inline here, where
+//! they stay until the token's next write.
 //!
-//! Key: the token's hash. Value: sealed [`CubbyholeRecord`]. Lifetime: from the first write until the
-//! token's record goes, or the last secret. One that is older than the token is that of another
-//! token, which had the same chosen id: it counts as absent.
+//! - Key: the token's hash.
+//! - Value (encrypted): [`CubbyholeRecord`].
+//! - Lifetime: from the first write until the token's record or its last secret is deleted. A row
+//!   older than the token belongs to a previous token with the same custom ID, and is treated as
+//!   absent.
 
 use std::collections::BTreeMap;
 
@@ -18,17 +20,17 @@ use crate::{
     types::{Path, Secret},
 };
 
-/// The table.
+/// The table of cubbyhole summaries.
 pub enum Cubbyholes {}
 
-/// What is known of a token's secrets without reading them.
+/// A summary of a token's cubbyhole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CubbyholeRecord {
-    /// Those that have no rows yet: JSON text of one object for each path below the mount.
+    /// Inline secrets in the older format: one JSON object for each path under the mount.
     pub secrets: BTreeMap<String, Secret<Vec<u8>>>,
-    /// How many have rows.
+    /// Number of secrets stored as separate rows.
     pub rows: usize,
-    /// Bytes of the paths and data of those.
+    /// Total size of those secrets' paths and data, in bytes.
     pub bytes: usize,
 }
 

@@ -1,9 +1,10 @@
-//! Table `cubbyhole_secret`: what a token keeps for itself, one row for each secret.
+//! Table `cubbyhole_secret`: a token's private secrets, one row each.
 //!
-//! Key: the token's hash, the hash of the secret's path, which begins with the token's, so that
-//! equal names of two tokens look different. Value: sealed [`CubbyholeSecretRecord`]. Lifetime: until
-//! it is deleted, or clean-up comes behind the token's end. One that is older than the token
-//! is that of another token, which had the same chosen id: it counts as absent.
+//! - Key: the token's hash and the hash of the secret's path. The path hash is seeded with the
+//!   token's, so equal paths of two tokens have different hashes.
+//! - Value (encrypted): [`CubbyholeSecretRecord`].
+//! - Lifetime: until deleted, or cleaned up after the token terminates. A row older than the token
+//!   belongs to a previous token with the same custom ID, and is treated as absent.
 
 use std::fmt;
 
@@ -17,24 +18,24 @@ use crate::{
     types::{Path, Secret},
 };
 
-/// The table.
+/// The table of cubbyhole secrets.
 pub enum CubbyholeSecrets {}
 
-/// Whose, and which.
+/// The key of a cubbyhole secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CubbyholeSecretKey {
-    /// The token.
+    /// Hash of the owning token.
     pub token: TokenHash,
-    /// The path below the mount.
+    /// Hash of the path under the mount.
     pub name: NameHash,
 }
 
-/// A secret. `Debug` shows neither its path nor its data.
+/// A cubbyhole secret. `Debug` hides its path and data.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CubbyholeSecretRecord {
-    /// Its path below the mount.
+    /// The path under the mount.
     pub path: String,
-    /// JSON text of one object.
+    /// The data, as a JSON object.
     pub data: Secret<Vec<u8>>,
 }
 
@@ -46,7 +47,7 @@ impl fmt::Debug for CubbyholeSecretRecord {
 }
 
 impl CubbyholeSecretKey {
-    /// The key of a path in the cubbyhole of a token.
+    /// Returns the key of a path in a token's cubbyhole.
     pub fn new(barrier: &Barrier, token: TokenHash, path: &str) -> Self {
         let top = NameHash::of_token(&token);
         let below = |parent, name| barrier.name_hash(&parent, name);

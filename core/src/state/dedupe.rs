@@ -1,8 +1,10 @@
-//! Table `dedupe`: the answer to a request id, so that a retried request acts once.
+//! Table `dedupe`: idempotency records. Each saves the response for a request ID, so that a retried
+//! request takes effect only once.
 //!
-//! Key: the hash of caller and request id. Value: sealed; the answer, what the id was used
-//! for, and when the row ends. It is written by the transaction of the request itself.
-//! Lifetime: the dedupe window, ended by its row in the time index.
+//! - Key: the hash of the caller and the request ID.
+//! - Value (encrypted): the response, a fingerprint of the request, and the expiry time. The
+//!   request's own transaction writes it.
+//! - Lifetime: the deduplication window, enforced through the time index.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -14,21 +16,21 @@ use crate::{
     types::{Secret, UnixMillis},
 };
 
-/// The table.
+/// The table of idempotency records.
 pub enum Dedupes {}
 
-/// The answer that a request id got.
+/// An idempotency record: the saved response for a request ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DedupeRecord {
-    /// Stands for caller, method and body.
+    /// Hash of the caller, method and request body.
     pub fingerprint: [u8; 32],
-    /// The answer, as the server encoded it.
+    /// The response, as the server encoded it.
     pub answer: Secret<Vec<u8>>,
-    /// Whether the answer waits behind a token, and this is what tells where.
+    /// Whether the response was wrapped, in which case `response` holds the wrapping information.
     pub wrapped: bool,
-    /// When the row ends.
+    /// When the record expires.
     pub expires: UnixMillis,
-    /// Whether there is no answer yet: the request is being carried out.
+    /// Whether the request is still executing and has no response yet.
     pub pending: bool,
 }
 

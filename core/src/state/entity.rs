@@ -1,7 +1,9 @@
-//! Table `entity`: whom tokens belong to, however they log in.
+//! Table `entity`: the identities that own tokens, independent of auth method.
 //!
-//! Key: the id of the entity. Value: sealed [`EntityRecord`]. Lifetime: until the entity is deleted; its
-//! tokens stay until their end, and are refused.
+//! - Key: the entity ID.
+//! - Value (encrypted): [`EntityRecord`].
+//! - Lifetime: until the entity is deleted. Its tokens then stay stored until they expire, but are
+//!   rejected.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -13,46 +15,46 @@ use super::{
 };
 use crate::types::{AliasId, EntityId, Meta, PolicySet, UnixMillis};
 
-/// The table.
+/// The table of entities.
 pub enum Entities {}
 
 /// An entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntityRecord {
-    /// Its id.
+    /// The entity ID.
     pub id: EntityId,
-    /// Its name.
+    /// The entity's name.
     pub name: String,
-    /// Whether its tokens are refused, and its logins.
+    /// Whether the entity's tokens and logins are rejected.
     pub disabled: bool,
-    /// What operators wrote on it.
+    /// Metadata set by operators.
     pub metadata: Meta,
-    /// What its tokens may do beside what they may themselves. Never root.
+    /// Policies added to those of the entity's tokens. Never includes `root`.
     pub policies: PolicySet,
-    /// What auth methods call it: each mount has one name for it at most.
+    /// The entity's aliases, at most one per auth mount.
     pub aliases: Vec<AliasRecord>,
-    /// When it was made.
+    /// When the entity was created.
     pub created: UnixMillis,
-    /// When it was changed last, its aliases aside.
+    /// When the entity was last changed, not counting its aliases.
     pub updated: UnixMillis,
 }
 
-/// What an auth method calls an entity.
+/// An entity's name in one auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AliasRecord {
-    /// Its id.
+    /// The alias ID.
     pub id: AliasId,
     /// Accessor of the auth method's mount.
     pub mount: String,
-    /// The name there.
+    /// The name within the auth method.
     pub name: String,
-    /// What the auth method said at the last login.
+    /// Metadata that the auth method returned at the last login.
     pub metadata: Meta,
-    /// What operators wrote on it.
+    /// Metadata set by operators.
     pub custom_metadata: Meta,
-    /// When it was made.
+    /// When the alias was created.
     pub created: UnixMillis,
-    /// When it was changed last.
+    /// When the alias was last changed.
     pub updated: UnixMillis,
 }
 

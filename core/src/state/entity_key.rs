@@ -1,7 +1,8 @@
-//! Table `entity_key`: what leads to an entity beside its id.
+//! Table `entity_key`: secondary indexes for entities.
 //!
-//! Key: the keyed hash of its name, of the id of one of its aliases, or of a mount and what the alias is
-//! there. Value: sealed; the id of the entity. Lifetime: as long as the entity has that name or alias.
+//! - Key: the keyed hash of the entity's name, of an alias ID, or of a mount and alias name.
+//! - Value (encrypted): the entity ID.
+//! - Lifetime: as long as the entity has that name or alias.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -10,7 +11,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{barrier::NameHash, types::EntityId};
 
-/// The table.
+/// The index of entities by name and alias.
 pub enum EntityKeys {}
 
 impl Table for EntityKeys {

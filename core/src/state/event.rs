@@ -1,10 +1,11 @@
-//! Table `event`: what happened to leases and tokens, for those who watch.
+//! Table `event`: lease and token events for watchers, one row per transaction that emits any.
 //!
-//! Key: the revision of the transaction that did it, big endian; the sequencer puts it in
-//! ([`Txn::tell`](super::Txn::tell)), so that events lie in the order of their commits. One row
-//! for each transaction that has any. Value: sealed list of [`Event`], for the table and not for
-//! its key, which isn't known yet when it is sealed; the row's own revision must be that of its
-//! key. Lifetime: bounded by bytes and by time (`event_mark`), not by what the events are about.
+//! - Key: the transaction's revision, big-endian. The sequencer fills it in (see
+//!   [`Txn::emit`](super::Txn::emit)), so rows are in commit order.
+//! - Value (encrypted): a list of [`Event`]. The ciphertext is bound to the table, because the key
+//!   is not known at encryption time. Readers check that the row's revision equals its key.
+//! - Lifetime: limited by total size and age (see `event_mark`), independent of the leases and
+//!   tokens concerned.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -16,47 +17,47 @@ use crate::{
     types::{Accessor, LeaseId, Path, UnixMillis},
 };
 
-/// The table.
+/// The table of events.
 pub enum Events {}
 
-/// What happened.
+/// The kind of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
-    /// Put on lease.
+    /// A lease was granted.
     Granted,
-    /// Given another end.
+    /// A lease was renewed.
     Renewed,
-    /// Ended by its time.
+    /// The subject reached its expiry time.
     Expired,
-    /// Ended by a call, or with what it belongs to.
+    /// The subject was revoked, directly or along with its owner.
     Revoked,
 }
 
-/// What it happened to.
+/// The subject of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum About {
     /// A lease.
     Lease(LeaseId),
     /// All leases under a prefix.
     Prefix(Path),
-    /// A token, with all that depends on it.
+    /// A token, with its descendants and leases.
     Token(Accessor),
 }
 
-/// Something that happened.
+/// A change to a lease or token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What.
+    /// The kind of change.
     pub kind: EventKind,
-    /// To what.
+    /// The lease, prefix or token that changed.
     pub about: About,
-    /// Cluster time of the call or of the clean-up.
+    /// Cluster time of the request or cleanup step that emitted the event.
     pub at: UnixMillis,
-    /// The token that the lease belongs to, or the token itself; `None` for a prefix.
+    /// The token that owns the lease, or the subject token itself. `None` for a prefix.
     pub token: Option<TokenHash>,
-    /// Accessor of the token that the lease belongs to, where it was at hand.
+    /// Accessor of the token that owns the lease, if it was available.
     pub owner: Option<Accessor>,
-    /// When the lease ends by itself; of a grant and of a renewal.
+    /// The lease's expiry time. Set for grants and renewals.
     pub expires: Option<UnixMillis>,
 }
 
@@ -66,7 +67,7 @@ const EXPIRED: u32 = 3;
 const REVOKED: u32 = 4;
 
 impl Events {
-    /// The keys after a revision.
+    /// Returns the key range of the events after a revision.
     pub fn range_after(revision: u64) -> (bytes::Bytes, bytes::Bytes) {
         let (start, end) = super::range_of::<Self>(&[]);
         match revision.checked_add(1) {

@@ -1,6 +1,9 @@
-//! Table `event_floor`: up to which revision the events are gone. Without a row all are there.
+//! Table `event_floor`: the revision up to which events have been deleted. Without a row, none
+//! have.
 //!
-//! Key: none. Value: sealed; the revision. Lifetime: from the first deletion of events on.
+//! - Key: fixed.
+//! - Value (encrypted): the revision.
+//! - Lifetime: from the first deletion of events.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -8,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
 
-/// The table.
+/// The table that holds the event floor.
 pub enum EventFloor {}
 
 impl Table for EventFloor {
@@ -16,7 +19,7 @@ impl Table for EventFloor {
     const NAME: &'static str = "event_floor";
     const SEALED: bool = true;
     type Key = ();
-    /// The last revision whose events are gone.
+    /// The last revision whose events were deleted.
     type Value = u64;
 
     fn write_key((): &(), _out: &mut Vec<u8>) {}

@@ -1,8 +1,9 @@
-//! Table `event_mark`: where a stretch of the events ends, how much it holds and how old it is,
-//! so that whoever becomes active knows what there is without reading it.
+//! Table `event_mark`: the end, size and age of each segment of events. A newly active node learns
+//! from these what is stored, without reading the events.
 //!
-//! Key: the last revision of the stretch, big endian. Value: sealed [`EventMark`]. Lifetime: as
-//! the events of the stretch, which are deleted together.
+//! - Key: the segment's last revision, big-endian.
+//! - Value (encrypted): [`EventMark`].
+//! - Lifetime: same as the segment's events, which are deleted together.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -11,15 +12,15 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::types::UnixMillis;
 
-/// The table.
+/// The table of event segments.
 pub enum EventMarks {}
 
-/// A stretch of the events.
+/// A summary of one segment of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventMark {
-    /// Bytes of their keys and values.
+    /// Total size of the segment's keys and values, in bytes.
     pub bytes: u64,
-    /// When it was closed: all of it is at least as old.
+    /// When the segment was closed. None of its events is newer.
     pub closed: UnixMillis,
 }
 

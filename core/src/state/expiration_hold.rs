@@ -1,8 +1,10 @@
-//! Table `expiration_hold`: the expiration manager is held after a restore, so that nobody's
-//! live credentials are taken away by what an old state thinks of them.
+//! Table `expiration_hold`: pauses the expiration manager after a restore, so that outdated lease
+//! records do not revoke credentials that are still in use.
 //!
-//! Key: fixed. Value: in clear, since it is written before anyone can open the restored
-//! keyring, and a sealed node shows it. Lifetime: from a restore until expiration is resumed.
+//! - Key: fixed.
+//! - Value (plaintext): it is written before the restored keyring can be decrypted, and sealed
+//!   nodes report it.
+//! - Lifetime: from a restore until expiration is resumed.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -11,7 +13,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::types::UnixMillis;
 
-/// The table.
+/// The table that holds the expiration hold.
 pub enum ExpirationHolds {}
 
 impl Table for ExpirationHolds {
@@ -19,7 +21,7 @@ impl Table for ExpirationHolds {
     const NAME: &'static str = "expiration_hold";
     const SEALED: bool = false;
     type Key = ();
-    /// Since when.
+    /// When the hold started.
     type Value = UnixMillis;
 
     fn write_key((): &(), _out: &mut Vec<u8>) {}

@@ -1,15 +1,16 @@
-//! Table `keyring`: the keyring, sealed by the root key.
+//! Table `keyring`: the barrier's keyring.
 //!
-//! Key: fixed. Value: not sealed by the barrier (the keyring is the barrier), but by the
-//! root key: see [`crate::barrier::Keyring`]. Lifetime: from init on; `rotate` and `rekey`
-//! replace it.
+//! - Key: fixed.
+//! - Value: encrypted with the root key, because it contains the barrier's own keys. See
+//!   [`crate::barrier::Keyring`].
+//! - Lifetime: from init. `rotate` and `rekey` replace it.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
 use super::table::Table;
 
-/// The table.
+/// The table that holds the encrypted keyring.
 pub enum Keyrings {}
 
 impl Table for Keyrings {

@@ -1,7 +1,8 @@
-//! Table `kv_config`: what a mount of kv version 2 is configured to.
+//! Table `kv_config`: the configuration of a kv version 2 mount.
 //!
-//! Key: the mount's id. Value: sealed [`KvConfigRecord`]. Lifetime: from the first write of it
-//! until the unmount; without one the defaults hold.
+//! - Key: the mount ID.
+//! - Value (encrypted): [`KvConfigRecord`].
+//! - Lifetime: from the first write until unmount. Without a row, the defaults apply.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -10,21 +11,21 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::types::{MountId, Ttl};
 
-/// The table.
+/// The table of kv mount configurations.
 pub enum KvConfigs {}
 
-/// A configuration.
+/// The configuration of a kv version 2 mount.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KvConfigRecord {
-    /// How many versions are kept; `None`: the default.
+    /// Number of versions to retain per secret. `None` uses the default.
     pub max_versions: Option<u32>,
-    /// Whether every write must name the version that it follows.
+    /// Whether every write must use check-and-set.
     pub cas_required: bool,
-    /// After which time versions are deleted; `None`: never.
+    /// The age at which versions are deleted. `None` means never.
     pub delete_after: Option<Ttl>,
-    /// Whether no version is deleted by its age, whatever its secret says.
+    /// Whether deletion by age is disabled, overriding each secret's own setting.
     pub keeps_versions: bool,
-    /// Whether every change of a secret's metadata must name the version that it follows.
+    /// Whether every metadata update must use check-and-set.
     pub metadata_cas_required: bool,
 }
 

@@ -1,7 +1,8 @@
-//! Table `kv_metadata`: what kv version 2 knows of a secret beside the versions' data.
+//! Table `kv_metadata`: the metadata of kv version 2 secrets.
 //!
-//! Key: as that of table `secret`. Value: sealed [`KvMetadataRecord`]. Lifetime: until the
-//! metadata is deleted, and all versions with it.
+//! - Key: same as in table `secret`.
+//! - Value (encrypted): [`KvMetadataRecord`].
+//! - Lifetime: until the metadata is deleted, which also deletes all versions.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -14,51 +15,51 @@ use super::{
 };
 use crate::types::{Meta, Ttl, UnixMillis};
 
-/// The table.
+/// The table of kv secret metadata.
 pub enum KvMetadatas {}
 
 /// The metadata of a secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KvMetadataRecord {
-    /// When it was made.
+    /// When the secret was created.
     pub created: UnixMillis,
-    /// When it was changed last.
+    /// When the secret was last changed.
     pub updated: UnixMillis,
-    /// The latest version; before the first one 0, as clients know it.
+    /// The latest version. Clients expect 0 before the first one is written.
     pub current: u64,
-    /// The first version that is kept; 0 until one was pruned.
+    /// The oldest retained version, or 0 if none has been pruned.
     pub oldest: u64,
-    /// The versions that are known, in order.
+    /// The retained versions, in ascending order.
     pub versions: Vec<KvVersionInfo>,
-    /// How many are kept; `None`: as the mount has it.
+    /// Number of versions to retain. `None` uses the mount's setting.
     pub max_versions: Option<u32>,
-    /// Whether a write must name the version that it follows.
+    /// Whether writes must use check-and-set.
     pub cas_required: bool,
-    /// After which time a version is deleted; `None`: as the mount has it.
+    /// The age at which a version is deleted. `None` uses the mount's setting.
     pub delete_after: Option<Ttl>,
-    /// The caller's own.
+    /// User-supplied custom metadata.
     pub custom: Meta,
-    /// How often what a caller decides was written, from 0 on.
+    /// Number of updates to the user-settable metadata, starting at 0.
     pub metadata_version: u64,
-    /// Whether such a write must name the version that it follows.
+    /// Whether metadata updates must use check-and-set.
     pub metadata_cas_required: bool,
 }
 
-/// One version.
+/// The metadata of one version of a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvVersionInfo {
-    /// Its number, from 1 on.
+    /// The version number, starting at 1.
     pub version: u64,
-    /// When it was written.
+    /// When the version was written.
     pub created: UnixMillis,
-    /// From when on it counts as deleted; `None`: it doesn't.
+    /// The time from which the version counts as deleted, if any.
     pub deletion: Option<UnixMillis>,
-    /// Its data is gone for good.
+    /// Whether the version's data was permanently removed.
     pub destroyed: bool,
 }
 
 impl KvVersionInfo {
-    /// Whether its data is shown at this time.
+    /// Returns whether the version's data can be read at `now`.
     pub fn is_readable(&self, now: UnixMillis) -> bool {
         !self.destroyed && self.deletion.is_none_or(|at| at > now)
     }

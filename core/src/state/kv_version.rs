@@ -1,7 +1,8 @@
-//! Table `kv_version`: the data of each version of kv version 2.
+//! Table `kv_version`: the data of each version of a kv version 2 secret.
 //!
-//! Key: as that of table `secret`, then the version, big-endian. Value: sealed; JSON text of
-//! one object. Lifetime: until the version is pruned or destroyed, or its metadata deleted.
+//! - Key: same as in table `secret`, followed by the version, big-endian.
+//! - Value (encrypted): a JSON object.
+//! - Lifetime: until the version is pruned or destroyed, or the secret's metadata is deleted.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -14,10 +15,10 @@ use super::{
 };
 use crate::types::Secret;
 
-/// The table.
+/// The table of kv secret versions.
 pub enum KvVersions {}
 
-/// A version of a secret.
+/// The key of a secret, and a version number.
 pub type KvVersionKey = (SecretKey, u64);
 
 impl Table for KvVersions {

@@ -1,10 +1,13 @@
-//! Table `lease`: what is on lease.
+//! Table `lease`: lease records.
 //!
-//! Key: the hashes of the id's segments, each keyed by the one before, so that all leases
-//! under a prefix lie together and no name is shown. Value: sealed [`LeaseRecord`].
-//! Lifetime: from the grant until clean-up. That a record exists doesn't mean that the lease
-//! lives: its expiry, its token and the tombstones decide. The token's ancestors aren't
-//! repeated here: the token's own record names them, and without it the lease is dead.
+//! - Key: the hashes of the ID's segments, each keyed by the previous one. Leases under a prefix
+//!   thus form a key range, and no name is revealed.
+//! - Value (encrypted): [`LeaseRecord`].
+//! - Lifetime: from the grant until cleanup.
+//!
+//! A stored lease is not necessarily valid: that depends on its expiry time, its token and the
+//! tombstones. The token's ancestors are stored only in the token's record, without which the lease
+//! is invalid.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -19,71 +22,71 @@ use crate::{
     types::{DisplayName, LeaseId, Path, RoleName, Secret, Ttl, UnixMillis},
 };
 
-/// The table.
+/// The table of leases.
 pub enum Leases {}
 
-/// A lease. Everything but its expiry is fixed when it is granted.
+/// A stored lease. Its terms are fixed at grant time; renewal changes only its expiry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRecord {
-    /// Its id.
+    /// The lease ID.
     pub id: LeaseId,
-    /// What was put on lease.
+    /// Opaque data that describes the leased resource.
     pub payload: Secret<Vec<u8>>,
-    /// The token that it belongs to.
+    /// The owning token.
     pub token: TokenHash,
-    /// When it was granted.
+    /// When the lease was granted.
     pub created: UnixMillis,
-    /// When it ends by itself.
+    /// When the lease expires.
     pub expires: UnixMillis,
-    /// What it was granted at first.
+    /// The TTL at creation.
     pub creation_ttl: Ttl,
-    /// Whether it can be renewed.
+    /// Whether the lease can be renewed.
     pub renewable: bool,
-    /// When it was renewed last.
+    /// When the lease was last renewed.
     pub last_renewal: Option<UnixMillis>,
-    /// What a renewal asked for last: one that asks for nothing asks for that again.
+    /// The last requested increment, which a renewal without an increment reuses.
     pub last_increment: Option<Ttl>,
-    /// What is to be known of its token, if that is a batch token.
+    /// Details of the owner, if it is a batch token.
     pub batch: Option<BatchOwner>,
-    /// What is to be known of the credential in another system that it is on, if it is on one.
+    /// Details of the lease's external credential, if it has one.
     pub credential: Option<LeasedCredential>,
 }
 
 impl LeaseRecord {
-    /// Whether what it is on is being made: nobody has been given it yet.
+    /// Returns whether the lease's credential is still being created and has not been returned yet.
     pub fn is_issuing(&self) -> bool {
         let credential = self.credential.as_ref();
         credential.is_some_and(|credential| credential.issuing)
     }
 
-    /// The tokens that it is listed under: its own, and the parent of a batch token, with which it
-    /// is cleared away.
+    /// Returns the tokens that the lease is indexed under: its owner and, for a batch token, the
+    /// parent that it is cleaned up with.
     pub fn owners(&self) -> impl Iterator<Item = TokenHash> {
         let parent = self.batch.as_ref().and_then(|batch| batch.parent);
         [self.token].into_iter().chain(parent)
     }
 
-    /// The path that it is listed under: that which made its batch token.
+    /// Returns the source path that the lease is indexed under, if its owner is a batch token.
     pub fn made_at(&self, barrier: &Barrier) -> Option<NameChain> {
         let batch = self.batch.as_ref()?;
         Some(barrier.name_chain(batch.path.split('/')))
     }
 }
 
-/// A batch token that a lease belongs to. Nothing else is stored of it.
+/// The details of a batch token that owns a lease. Batch tokens are not stored anywhere else.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchOwner {
-    /// Its parent; `None`: an orphan.
+    /// The parent token, or `None` for an orphan.
     pub parent: Option<TokenHash>,
-    /// The path that made it.
+    /// The token's source path.
     pub path: String,
-    /// Its name.
+    /// The token's display name.
     pub display_name: DisplayName,
-    /// When it ends.
+    /// When the token expires.
     pub expires: UnixMillis,
-    /// Revision that it counts as made at.
+    /// The revision at which the token counts as created.
     pub created_revision: u64,
-    /// The role that it was made with.
+    /// The role that the token was created with.
     pub role: Option<RoleName>,
 }
 
@@ -164,7 +167,7 @@ impl Table for Leases {
     }
 }
 
-/// The hash of a parent that may be there.
+/// Decodes an optional parent hash. The outer `None` means that it is malformed.
 pub(crate) fn parent(bytes: Option<&[u8]>) -> Option<Option<TokenHash>> {
     match bytes {
         None => Some(None),

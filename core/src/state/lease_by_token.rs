@@ -1,22 +1,24 @@
-//! Table `lease_by_token`: the leases of a token, for listing them and for clean-up.
+//! Table `lease_by_token`: indexes each token's leases, for listing and cleanup. A token with an
+//! empty range has no leases.
 //!
-//! Key: the token's hash, the lease's key. Value: none. It is written with the lease and
-//! never again, so that it is exactly as old. Lifetime: as the lease's record. A token whose
-//! range is empty has no leases.
+//! - Key: the token's hash and the lease key.
+//! - Value: none. The row is written only once, with the lease, so both have the same create
+//!   revision.
+//! - Lifetime: same as the lease's record.
 
 use zeroize::Zeroizing;
 
 use super::table::Table;
 use crate::barrier::{NameChain, TokenHash};
 
-/// The table.
+/// The index of leases by token.
 pub enum LeasesByToken {}
 
 impl Table for LeasesByToken {
     const ID: u8 = 24;
     const NAME: &'static str = "lease_by_token";
     const SEALED: bool = false;
-    /// Token and lease.
+    /// The token's hash and the lease key.
     type Key = (TokenHash, NameChain);
     type Value = ();
 

@@ -1,9 +1,10 @@
-//! Table `lease_quota_ended`: what a lease-count quota found when it was set, and what of all
-//! that it counts has been cleaned up.
+//! Table `lease_quota_ended`: for each lease count quota, the number of records that existed before
+//! it, and the number of counted records removed since.
 //!
-//! Key: the quota's number. Value: sealed; two counts that only grow, and how far the search has
-//! come. It is created with the quota, and so tells which records are older than it. Lifetime: as
-//! the quota.
+//! - Key: the quota's number.
+//! - Value (encrypted): two monotonic counters and the progress of the initial scan. The row is
+//!   created with the quota, so its create revision identifies the records that predate the quota.
+//! - Lifetime: same as the quota.
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,31 +13,31 @@ use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
 
-/// The table.
+/// The table of quota removal counters.
 pub enum LeaseQuotasEnded {}
 
-/// What was found and what has ended.
+/// A quota's initial count and removal count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseQuotaEndedRecord {
-    /// Of those that were there before the quota.
+    /// Number of records found that predate the quota.
     pub found: u64,
-    /// Of all that were counted.
+    /// Number of counted records that have been removed.
     pub ended: u64,
-    /// How far the search has come.
+    /// Progress of the initial scan.
     pub search: Search,
 }
 
-/// The search for what was there before the quota. Everything before the storage key was looked
-/// at.
+/// Progress of the scan that counts records which predate a quota. Everything before the stored key
+/// has been scanned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Search {
-    /// It is at the leases.
+    /// Scanning leases.
     Leases(Bytes),
-    /// It has seen them, and is at the credentials in other systems, which stand for their leases.
+    /// Leases are done. Scanning external credentials, which are counted in place of their leases.
     Credentials(Bytes),
-    /// It has seen all leases, and is at the tokens.
+    /// Leases and credentials are done. Scanning tokens.
     Tokens(Bytes),
-    /// It is over.
+    /// The scan is complete.
     Done,
 }
 

@@ -1,7 +1,10 @@
-//! Table `lease_quota_made`: what was made under a lease-count quota since it is there.
+//! Table `lease_quota_made`: the number of leases and tokens created under a lease count quota
+//! since it was set.
 //!
-//! Key: the quota's number. Value: sealed; a count that only grows. It is apart from what has
-//! ended, so that ends and grants don't send each other back. Lifetime: as the quota.
+//! - Key: the quota's number.
+//! - Value (encrypted): a monotonic counter. It is separate from the removal counter, so that
+//!   grants and removals do not conflict.
+//! - Lifetime: same as the quota.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -9,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
 
-/// The table.
+/// The table of quota creation counters.
 pub enum LeaseQuotasMade {}
 
 impl Table for LeaseQuotasMade {
@@ -18,7 +21,7 @@ impl Table for LeaseQuotasMade {
     const SEALED: bool = true;
     /// The quota's number.
     type Key = u64;
-    /// How many.
+    /// Number of leases and tokens created.
     type Value = u64;
 
     fn write_key(key: &u64, out: &mut Vec<u8>) {

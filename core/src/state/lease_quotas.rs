@@ -1,9 +1,12 @@
-//! Table `lease_quotas`: how many leases and tokens there may be.
+//! Table `lease_quotas`: limits on the number of leases and tokens.
 //!
-//! Key: fixed. Value: sealed; all lease-count quotas, sorted by name, so that every grant rests
-//! on all of them: one that is set meanwhile sends the grant back. Lifetime: from the first one
-//! on. The counters are in tables of their own: [`LeaseQuotasMade`](super::LeaseQuotasMade),
-//! [`LeaseQuotasEnded`](super::LeaseQuotasEnded).
+//! - Key: fixed.
+//! - Value (encrypted): all lease count quotas, sorted by name. Every grant depends on this one
+//!   record, so it conflicts with a concurrent quota change.
+//! - Lifetime: from the first quota.
+//!
+//! The counters are in [`LeaseQuotaCreations`](super::LeaseQuotaCreations) and
+//! [`LeaseQuotaRemovals`](super::LeaseQuotaRemovals).
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -12,7 +15,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{barrier::NameChain, quota::QuotaPath, types::Path};
 
-/// The table.
+/// The table that holds all lease count quotas.
 pub enum LeaseQuotas {}
 
 /// All lease-count quotas.
@@ -20,24 +23,24 @@ pub enum LeaseQuotas {}
 pub struct LeaseQuotasRecord {
     /// Sorted by name.
     pub quotas: Vec<LeaseQuotaRecord>,
-    /// The number that the next quota gets.
+    /// The number to assign to the next quota.
     pub next_id: u64,
 }
 
 /// A lease-count quota.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LeaseQuotaRecord {
-    /// Its name: one segment.
+    /// The quota's name, a single path segment.
     pub name: Path,
-    /// What it covers.
+    /// The path that the quota covers.
     pub path: QuotaPath,
-    /// Hashes of the path's segments: what the keys of those leases begin with.
+    /// Hashes of the path's segments, which is the key prefix of the covered leases.
     pub chain: NameChain,
-    /// Most leases and tokens.
+    /// Maximum number of leases and tokens.
     pub max: u64,
-    /// Names its counters; never used again.
+    /// The key of the quota's counters. Never reused.
     pub id: u64,
-    /// What was there before it is still being counted.
+    /// Whether records that predate the quota are still being counted.
     pub counting: bool,
 }
 

@@ -1,64 +1,64 @@
-//! The seam: typed tables over opaque keys. A [`View`] reads and notes what it read, a
-//! [`Txn`] collects what is to be written; both pass everything through the barrier.
-//! Nothing above speaks in raw keys, and nothing here decides anything.
+//! Typed tables over the opaque key-value store. A [`View`] reads and records its read set, and a
+//! [`Txn`] collects writes. Both pass all data through the barrier. Higher layers never handle raw
+//! keys, and this layer contains no business rules.
 //!
-//! Every key begins with [`TAG`] and the id of its table. All tables, in order:
+//! Every key starts with [`TAG`] and its table's ID.
 //!
-//! | id | table | key | lifetime |
+//! | ID | Table | Key | Lifetime |
 //! |----|-------|-----|----------|
-//! | 1 | [`SealConfigs`] | fixed | from init on |
-//! | 2 | [`Keyrings`] | fixed | from init on |
-//! | 3 | [`RootKeys`] | fixed | from init on |
+//! | 1 | [`SealConfigs`] | fixed | from init |
+//! | 2 | [`Keyrings`] | fixed | from init |
+//! | 3 | [`RootKeys`] | fixed | from init |
 //! | 4 | [`ExpirationHolds`] | fixed | from a restore until expiration is resumed |
-//! | 5 | [`RotationConfigs`] | fixed | from the first change on |
-//! | 6 | [`ShareDigestSets`] | fixed | from init on |
+//! | 5 | [`RotationConfigs`] | fixed | from the first change |
+//! | 6 | [`ShareDigestSets`] | fixed | from init |
 //! | 16 | [`Tokens`] | token hash | until the token is cleaned up |
-//! | 17 | [`Accessors`] | accessor hash | as its token |
-//! | 18 | [`TokenChildren`] | parent hash, child hash | as the child |
-//! | 19 | [`Tombstones`] | token hash | until nothing lies under it |
-//! | 20 | [`OrphanMarkers`] | token hash | until no child of the token is left |
-//! | 21 | [`TimeIndex`] | time, kind, hash | as the record that expires then |
-//! | 22 | [`Dedupes`] | request hash | the dedupe window |
-//! | 23 | [`Leases`] | hashes of the id's segments | until the lease is cleaned up |
-//! | 24 | [`LeasesByToken`] | token hash, key of the lease | as its lease |
-//! | 25 | [`PrefixTombstones`] | hashes of the prefix's segments | until nothing dead lies under it |
-//! | 40 | [`Mounts`] | fixed | from the first mount on |
-//! | 41 | [`SecretNames`] | mount id, folder hash, name hash | until the last secret of the name goes |
-//! | 42 | [`Secrets`] | mount id, name hash | until the secret is deleted |
-//! | 43 | [`KvMetadatas`] | mount id, name hash | until the metadata is deleted |
-//! | 44 | [`KvVersions`] | mount id, name hash, version | until pruned, destroyed or deleted |
-//! | 45 | [`KvConfigs`] | mount id | until the unmount |
-//! | 46 | [`Cubbyholes`] | token hash | as its token |
-//! | 47 | [`CubbyholeSecrets`] | token hash, name hash | until it is deleted, or soon after its token |
-//! | 48 | [`Policies`] | hash of the name | until the policy is deleted |
-//! | 49 | [`TokenRoles`] | hash of the name | until the role is deleted |
-//! | 50 | [`TokenLeases`] | hashes of the id's segments | as its token |
-//! | 51 | [`TokenPathTombstones`] | hashes of the path's segments | as long as a batch token lives at most |
-//! | 52 | [`TokenTunings`] | fixed | from the first tuning on |
-//! | 53 | [`CleanupQueue`] | kind, hashes of what has ended | until nothing is left of it |
-//! | 56 | [`RootKeysBefore`] | barrier term | until so many rotations later |
-//! | 57 | [`StoredRootKeys`] | fixed | from an init with auto-unseal on |
-//! | 58 | [`RecoveryKeys`] | fixed | from an init with auto-unseal on |
-//! | 59 | [`SharesBackups`] | which shares | from a rekey that keeps them until they are deleted |
-//! | 60 | [`Events`] | revision | a bounded time and number of bytes |
-//! | 61 | [`EventMarks`] | revision | as the events up to it |
-//! | 62 | [`EventFloor`] | fixed | from the first deletion of events on |
-//! | 63 | [`BatchLeases`] | hashes of the token's path, key of the lease | as its lease |
-//! | 64 | [`RestoreMarks`] | fixed | from the first restore on |
-//! | 65 | [`RowCounts`] | id of a table | from its first row on |
-//! | 66 | [`RateLimits`] | fixed | from the first rate limit on |
-//! | 67 | [`LeaseQuotas`] | fixed | from the first lease-count quota on |
-//! | 68 | [`LeaseQuotasMade`] | number of the quota | as the quota |
-//! | 69 | [`LeaseQuotasEnded`] | number of the quota | as the quota |
-//! | 70 | [`RunVersions`] | fixed | from the first activation on |
-//! | 71 | [`BackendRows`] | mount id, kind, name hash, or hashes of group and name | until the backend deletes it |
-//! | 72 | [`Entities`] | entity id | until the entity is deleted |
-//! | 73 | [`EntityKeys`] | hash of a name | as long as it leads to an entity |
-//! | 74 | [`AuditedHeaders`] | fixed | from the first such header on |
-//! | 76 | [`Credentials`] | hashes of the lease id's segments | until another system has let the credential go |
-//! | 77 | [`CredentialQueue`] | mount id, connection hash, stage, time, key of the lease | as the credential |
+//! | 17 | [`Accessors`] | accessor hash | same as its token |
+//! | 18 | [`TokenChildren`] | parent hash, child hash | same as the child |
+//! | 19 | [`Tombstones`] | token hash | until the revoked tree is cleaned up |
+//! | 20 | [`OrphanMarkers`] | token hash | until the token has no children |
+//! | 21 | [`TimeIndex`] | time, kind, hash | same as the expiring record |
+//! | 22 | [`Dedupes`] | request hash | the deduplication window |
+//! | 23 | [`Leases`] | hashes of the ID's segments | until the lease is cleaned up |
+//! | 24 | [`LeasesByToken`] | token hash, lease key | same as its lease |
+//! | 25 | [`PrefixTombstones`] | hashes of the prefix's segments | until the revoked leases are cleaned up |
+//! | 40 | [`Mounts`] | fixed | from the first mount |
+//! | 41 | [`SecretNames`] | mount ID, directory hash, name hash | until the last secret using the name is deleted |
+//! | 42 | [`Secrets`] | mount ID, name hash | until the secret is deleted |
+//! | 43 | [`KvMetadatas`] | mount ID, name hash | until the metadata is deleted |
+//! | 44 | [`KvVersions`] | mount ID, name hash, version | until pruned, destroyed or deleted |
+//! | 45 | [`KvConfigs`] | mount ID | until unmount |
+//! | 46 | [`Cubbyholes`] | token hash | same as its token |
+//! | 47 | [`CubbyholeSecrets`] | token hash, name hash | until deleted, or shortly after its token |
+//! | 48 | [`Policies`] | name hash | until the policy is deleted |
+//! | 49 | [`TokenRoles`] | name hash | until the role is deleted |
+//! | 50 | [`TokenLeases`] | hashes of the ID's segments | same as its token |
+//! | 51 | [`TokenPathTombstones`] | hashes of the path's segments | the max TTL of a batch token |
+//! | 52 | [`TokenTunings`] | fixed | from the first tuning |
+//! | 53 | [`CleanupQueue`] | kind, hashes of the path or token | until cleanup is complete |
+//! | 56 | [`RootKeysBefore`] | barrier term | a fixed number of rotations |
+//! | 57 | [`StoredRootKeys`] | fixed | from init with auto-unseal |
+//! | 58 | [`RecoveryKeys`] | fixed | from init with auto-unseal |
+//! | 59 | [`SharesBackups`] | share kind | from a rekey with backup until deleted |
+//! | 60 | [`Events`] | revision | limited by age and total size |
+//! | 61 | [`EventMarks`] | revision | same as its segment of events |
+//! | 62 | [`EventFloor`] | fixed | from the first deletion of events |
+//! | 63 | [`BatchLeases`] | hashes of the token's source path, lease key | same as its lease |
+//! | 64 | [`RestoreMarks`] | fixed | from the first restore |
+//! | 65 | [`RowCounts`] | table ID | from that table's first row |
+//! | 66 | [`RateLimits`] | fixed | from the first rate limit |
+//! | 67 | [`LeaseQuotas`] | fixed | from the first lease count quota |
+//! | 68 | [`LeaseQuotaCreations`] | quota number | same as the quota |
+//! | 69 | [`LeaseQuotaRemovals`] | quota number | same as the quota |
+//! | 70 | [`RunVersions`] | fixed | from the first activation |
+//! | 71 | [`BackendRows`] | mount ID, kind, name hash or group and name hashes | until the backend deletes it |
+//! | 72 | [`Entities`] | entity ID | until the entity is deleted |
+//! | 73 | [`EntityKeys`] | name hash | while the name refers to an entity |
+//! | 74 | [`AuditedHeaders`] | fixed | from the first audited header |
+//! | 76 | [`Credentials`] | hashes of the lease ID's segments | until the external system revokes the credential |
+//! | 77 | [`CredentialQueue`] | mount ID, connection hash, stage, time, lease key | same as the credential |
 //!
-//! Tables 41 to 45 and 71 end with the unmount at the latest.
+//! A mount's rows in tables 41 to 45 and 71 are deleted at the latest when it is unmounted.
 
 mod accessor;
 mod audited_headers;

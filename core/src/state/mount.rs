@@ -1,8 +1,9 @@
-//! Table `mount`: what is mounted where, but for what is built in.
+//! Table `mount`: all mounts except the built-in ones.
 //!
-//! Key: fixed. Value: sealed; all mounts, sorted by path, so that every call on a logical path
-//! rests on all of them: a mount that is changed meanwhile sends the call back. Lifetime: from
-//! the first mount on.
+//! - Key: fixed.
+//! - Value (encrypted): all mounts, sorted by path. Every request on a logical path depends on this
+//!   one record, so it conflicts with a concurrent mount change.
+//! - Lifetime: from the first mount.
 
 use std::{collections::BTreeMap, num::NonZeroU32};
 
@@ -16,41 +17,41 @@ use super::{
 };
 use crate::types::{MountId, Path, Ttl, UnixMillis};
 
-/// The table.
+/// The mount table.
 pub enum Mounts {}
 
 /// A mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MountRecord {
-    /// Where it is mounted.
+    /// The mount path.
     pub path: Path,
-    /// What its data lies under.
+    /// The ID under which the mount's data is stored.
     pub id: MountId,
-    /// A short id for people and policies.
+    /// A short identifier for use by operators and in policies.
     pub accessor: String,
-    /// For people.
+    /// A human-readable description.
     pub description: String,
-    /// Life when none is asked for; `None`: the system's.
+    /// The default TTL. `None` uses the system default.
     pub default_ttl: Option<Ttl>,
-    /// Longest life; `None`: the system's.
+    /// The max TTL. `None` uses the system maximum.
     pub max_ttl: Option<Ttl>,
-    /// When it was mounted.
+    /// When the mount was created.
     pub created: UnixMillis,
-    /// Type of the backend that is mounted: `kv`, `userpass`. This node may not know it, if a newer one
-    /// mounted it.
+    /// The backend type, such as `kv` or `userpass`. This node may not support it if a newer node
+    /// created the mount.
     pub backend: String,
-    /// What it is mounted with; it means something to the backend alone, but for `version`.
+    /// Mount options. Except for `version`, only the backend interprets them.
     pub options: BTreeMap<String, String>,
-    /// Kind of the tokens that it makes, if it is an auth method.
+    /// The type of token to issue, for an auth method.
     pub token_type: RoleTokenType,
-    /// Where it was before it was moved last.
+    /// The mount's path before its last move.
     pub moved_from: Option<Path>,
-    /// When it locks names under which logins fail, if it is an auth method; `None`: nobody has said.
+    /// User lockout settings, for an auth method. `None` if not configured.
     pub user_lockout: Option<UserLockout>,
-    /// It is being unmounted: it answers nothing any more, and goes with the last credential that it has made in
-    /// another system.
+    /// Whether the mount is being unmounted. It then serves no requests, and is removed once its
+    /// last external credential is revoked.
     pub closing: bool,
-    /// What audits show in clear of its calls.
+    /// The fields that audit records show without hashing.
     pub audit: AuditedInClear,
     /// Settings that are only stored and returned.
     pub attributes: MountAttributes,
@@ -107,25 +108,25 @@ impl MountAttributes {
     }
 }
 
-/// Fields of calls on the paths of a mount whose values stand in clear in audit records, by their names.
+/// Names of a mount's request and response fields whose values are not hashed in audit records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditedInClear {
-    /// Of requests.
+    /// Request field names.
     pub request: Vec<String>,
-    /// Of answers.
+    /// Response field names.
     pub response: Vec<String>,
 }
 
-/// When an auth method locks names under which logins fail. `None`: as every method has it.
+/// Settings for locking out users after failed logins. A `None` field uses the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UserLockout {
-    /// Whether it locks none.
+    /// Whether lockout is disabled.
     pub disabled: bool,
-    /// So many failures in a row lock a name.
+    /// Number of consecutive failures that locks a user out.
     pub threshold: Option<NonZeroU32>,
-    /// For so long after the last one.
+    /// How long the lockout lasts after the last failure.
     pub duration: Option<Ttl>,
-    /// Failures are forgotten so long after the last one.
+    /// How long after the last failure the failure count is reset.
     pub counter_reset: Option<Ttl>,
 }
 
@@ -133,8 +134,8 @@ impl MountRecord {
     /// The option that selects one of several versions of a backend.
     pub const VERSION: &str = "version";
 
-    /// Version of the backend: 1 unless the options say another one. What isn't a number is 0, which no
-    /// backend has.
+    /// Returns the backend version, which defaults to 1. A non-numeric option yields 0, which no
+    /// backend supports.
     pub fn version(&self) -> u32 {
         let version = self.options.get(Self::VERSION);
         version.map_or(1, |text| text.parse().unwrap_or_default())

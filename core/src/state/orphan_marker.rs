@@ -1,9 +1,11 @@
-//! Table `orphan_marker`: a token was revoked, and its children were cut off to live on.
+//! Table `orphan_marker`: records that a token was revoked while its children stay valid as
+//! orphans.
 //!
-//! Key: the hash of the token. Value: sealed; when. Its `mod_revision` is what counts:
-//! descendants that were created at or before it no longer depend on the token or on
-//! anything above it. Lifetime: as long as the token has children; the set is kept in
-//! memory as that of the tombstones.
+//! - Key: the token's hash.
+//! - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: descendants
+//!   created at or before it no longer depend on the token or its ancestors.
+//! - Lifetime: as long as the token has children. Like tombstones, all markers are also held in
+//!   memory.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -12,7 +14,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{barrier::TokenHash, types::UnixMillis};
 
-/// The table.
+/// The table of orphan markers.
 pub enum OrphanMarkers {}
 
 impl Table for OrphanMarkers {
@@ -20,7 +22,7 @@ impl Table for OrphanMarkers {
     const NAME: &'static str = "orphan_marker";
     const SEALED: bool = true;
     type Key = TokenHash;
-    /// When it was written.
+    /// When the marker was written.
     type Value = UnixMillis;
 
     fn write_key(key: &TokenHash, out: &mut Vec<u8>) {

@@ -1,8 +1,9 @@
-//! Table `policy`: the texts of the policies.
+//! Table `policy`: the source text of ACL policies.
 //!
-//! Key: the keyed hash of the name. Value: sealed; the name, so that it can be listed, and the
-//! text as it was written. Lifetime: until the policy is deleted. `default` without a row has
-//! its built-in text; `root` never has one.
+//! - Key: the keyed hash of the name.
+//! - Value (encrypted): the name, for listing, and the text as submitted.
+//! - Lifetime: until the policy is deleted. Without a row, `default` uses its built-in text. `root`
+//!   never has a row.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -11,15 +12,15 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{barrier::NameHash, types::PolicyName};
 
-/// The table.
+/// The table of policies.
 pub enum Policies {}
 
-/// A policy as it is kept.
+/// A stored policy.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PolicyRecord {
-    /// Its name.
+    /// The policy's name.
     pub name: PolicyName,
-    /// Its text, as it was written. A text that was kept was parsed before.
+    /// The text as submitted. It was parsed successfully before it was stored.
     pub text: String,
 }
 

@@ -1,9 +1,10 @@
-//! Table `lease_prefix_tombstone`: all leases under a prefix are revoked.
+//! Table `lease_prefix_tombstone`: revokes all leases under a prefix.
 //!
-//! Key: the hashes of the prefix's segments: what the keys of those leases begin with.
-//! Value: sealed; when. Its `mod_revision` is what counts: a lease under the prefix dies if
-//! it was created at or before it. Lifetime: until a full scan finds no such lease. The set
-//! is kept in memory as that of the token tombstones.
+//! - Key: the hashes of the prefix's segments, which is the key prefix of those leases.
+//! - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it revokes
+//!   the leases created at or before it.
+//! - Lifetime: until a full scan finds no revoked lease. Like token tombstones, all of these are
+//!   also held in memory.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -12,7 +13,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{barrier::NameChain, types::UnixMillis};
 
-/// The table.
+/// The table of lease prefix tombstones.
 pub enum PrefixTombstones {}
 
 impl Table for PrefixTombstones {
@@ -20,7 +21,7 @@ impl Table for PrefixTombstones {
     const NAME: &'static str = "lease_prefix_tombstone";
     const SEALED: bool = true;
     type Key = NameChain;
-    /// When it was written.
+    /// When the tombstone was written.
     type Value = UnixMillis;
 
     fn write_key(key: &NameChain, out: &mut Vec<u8>) {

@@ -1,8 +1,9 @@
-//! Table `rate_limits`: how often a client may call.
+//! Table `rate_limits`: limits on each client's request rate.
 //!
-//! Key: fixed. Value: sealed; all rate limits, sorted by name, and what holds for all of them: a
-//! node keeps them ready in memory, and reads them anew when apply has changed the record.
-//! Lifetime: from the first one on.
+//! - Key: fixed.
+//! - Value (encrypted): all rate limits, sorted by name, and their shared settings. Each node
+//!   caches them, and reloads them when apply changes the record.
+//! - Lifetime: from the first rate limit.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -14,7 +15,7 @@ use crate::{
     types::{Path, Ttl},
 };
 
-/// The table.
+/// The table that holds all rate limits.
 pub enum RateLimits {}
 
 /// All rate limits.
@@ -22,28 +23,28 @@ pub enum RateLimits {}
 pub struct RateLimitsRecord {
     /// Sorted by name.
     pub limits: Vec<RateLimitRecord>,
-    /// What is never limited.
+    /// Paths that are exempt from rate limits.
     pub exempt: Vec<QuotaPath>,
-    /// Whether answers tell the limit.
+    /// Whether responses include rate limit headers.
     pub headers: bool,
-    /// The number that the next limit gets.
+    /// The ID to assign to the next limit.
     pub next_id: u64,
 }
 
 /// A rate limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RateLimitRecord {
-    /// Its name: one segment.
+    /// The limit's name, a single path segment.
     pub name: Path,
-    /// What it covers.
+    /// The path that the limit covers.
     pub path: QuotaPath,
-    /// Most requests of one client in an interval.
+    /// Maximum number of requests per client and interval.
     pub rate: u32,
     /// Length of an interval.
     pub interval: Ttl,
-    /// How long a client is refused that exceeds it; `None`: until its interval ends.
+    /// How long to block a client that exceeds the limit. `None` blocks it until its interval ends.
     pub block: Option<Ttl>,
-    /// New with each change.
+    /// An ID that changes with every update.
     pub id: u64,
 }
 
@@ -89,7 +90,7 @@ impl Table for RateLimits {
             Some(RateLimitRecord {
                 name: Path::parse(&limit.name).ok()?,
                 path: QuotaPath::parse(&limit.path).ok()?,
-                // A record that says 0 is corrupt: it must not refuse everything.
+                // Treat a rate of 0 as corrupt, so that it cannot reject every request.
                 rate: u32::try_from(limit.rate).ok().filter(|rate| *rate > 0)?,
                 interval: Ttl::from_seconds(limit.interval_s).ok()?,
                 block: block.ok()?,

@@ -1,7 +1,9 @@
-//! Table `recovery_key`: what the recovery shares give, where a provider keeps the root key.
+//! Table `recovery_key`: the key that the recovery shares reconstruct, when auto-unseal is used.
 //!
-//! Key: fixed. Value: sealed; it opens nothing, and is only compared with what shares give.
-//! Lifetime: from an init with auto-unseal on; a `rekey` of the recovery shares replaces it.
+//! - Key: fixed.
+//! - Value (encrypted): the recovery key. It decrypts nothing, and is only compared with the key
+//!   reconstructed from submitted shares.
+//! - Lifetime: from init with auto-unseal. A `rekey` of the recovery shares replaces it.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -10,7 +12,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::barrier::RootKey;
 
-/// The table.
+/// The table that holds the recovery key.
 pub enum RecoveryKeys {}
 
 impl Table for RecoveryKeys {

@@ -1,14 +1,15 @@
-//! Table `restore_mark`: since when the state is one that was restored.
+//! Table `restore_mark`: records the revision of the last restore.
 //!
-//! Key: fixed. Value: none; what counts is its revision, which is that of the restore. In clear,
-//! since it is written before anyone can open the restored keyring. Lifetime: from the first restore
-//! on; each writes it anew.
+//! - Key: fixed.
+//! - Value: none; only the row's revision matters. It is not encrypted, because it is written
+//!   before the restored keyring can be decrypted.
+//! - Lifetime: from the first restore. Each restore rewrites it.
 
 use zeroize::Zeroizing;
 
 use super::table::Table;
 
-/// The table.
+/// The table that holds the restore mark.
 pub enum RestoreMarks {}
 
 impl Table for RestoreMarks {

@@ -1,7 +1,9 @@
-//! Table `root_key`: the root key, sealed under the barrier.
+//! Table `root_key`: the root key, encrypted by the barrier.
 //!
-//! Key: fixed. Value: sealed, so that only an unsealed node can read it: a standby follows
-//! a `rekey` by it. Lifetime: from init on; `rekey` replaces it.
+//! - Key: fixed.
+//! - Value (encrypted): the root key, readable only by unsealed nodes. Standbys read it to follow a
+//!   `rekey`.
+//! - Lifetime: from init. `rekey` replaces it.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -10,7 +12,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::barrier::RootKey;
 
-/// The table.
+/// The table that holds the root key.
 pub enum RootKeys {}
 
 impl Table for RootKeys {

@@ -1,16 +1,17 @@
-//! Table `root_key_before`: the root key of today under the barrier keys of before.
+//! Table `root_key_before`: the current root key, encrypted with each recent barrier key.
 //!
-//! Key: the term (big endian). Value: not sealed by the barrier as other values are, with its
-//! newest key, but with the key of that term: so an unsealed node that has missed rotations
-//! and rekeys finds the root key by the newest key that it has. `rotate` adds a row for the
-//! term that ends and drops the oldest ones; `rekey` writes all of them anew.
+//! - Key: the barrier key's term, big-endian.
+//! - Value: encrypted with that term's key instead of the newest. An unsealed node that missed
+//!   rotations and rekeys can thus obtain the root key with the newest key it has.
+//! - Lifetime: `rotate` adds a row for the outgoing term and drops the oldest rows. `rekey`
+//!   rewrites all rows.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
 use super::table::Table;
 
-/// The table.
+/// The table of root key copies for previous barrier terms.
 pub enum RootKeysBefore {}
 
 impl Table for RootKeysBefore {

@@ -1,7 +1,8 @@
-//! Table `rotation_config`: when the active node adds a barrier key by itself.
+//! Table `rotation_config`: settings for automatic barrier key rotation.
 //!
-//! Key: fixed. Value: sealed [`RotationConfig`]. Lifetime: from the first change on; before that,
-//! the default holds.
+//! - Key: fixed.
+//! - Value (encrypted): [`RotationConfig`].
+//! - Lifetime: from the first change. Until then, the defaults apply.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -10,17 +11,17 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::types::{Ttl, limits::ROTATION_OPERATIONS_MAX};
 
-/// The table.
+/// The table that holds the key rotation settings.
 pub enum RotationConfigs {}
 
-/// When the active node adds a barrier key by itself.
+/// Determines when the active node rotates the barrier key automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RotationConfig {
-    /// Whether it does at all.
+    /// Whether automatic rotation is enabled.
     pub enabled: bool,
-    /// After so many operations with one key.
+    /// Rotate after this many operations with one key.
     pub max_operations: u64,
-    /// When the key is so old; `None`: its age doesn't matter.
+    /// Rotate when the key reaches this age. `None` disables rotation by age.
     pub interval: Option<Ttl>,
 }
 

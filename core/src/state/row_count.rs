@@ -1,9 +1,10 @@
-//! Table `row_count`: how many rows a table has, where their number is bounded and they are too
-//! many to be looked at.
+//! Table `row_count`: row counts for tables that have a size limit and are too large to scan.
 //!
-//! Key: the id of the table. Value: in clear, a number. Who adds or removes a row writes it, so two
-//! who do it at once can't pass the bound. Rows that are older than their count aren't in it: it may
-//! be too low, never too high. Lifetime: from the first such row on.
+//! - Key: the table's ID.
+//! - Value (plaintext): the count. Every insertion and deletion updates it, so concurrent
+//!   transactions cannot exceed the limit. Rows that predate the counter are not included, so it
+//!   can be too low but never too high.
+//! - Lifetime: from the table's first counted row.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -14,14 +15,14 @@ use super::{
     table::{FORMAT, Table, known_format},
 };
 
-/// The table.
+/// The table of row counts.
 pub enum RowCounts {}
 
 impl RowCounts {
-    /// How many rows a table has.
+    /// Returns the row count of table `T`.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn of<T: Table>(view: &View<'_>) -> Result<u64, ReadError> {
         Ok(view.get::<Self>(&T::ID)?.map_or(0, |row| row.value))
     }
@@ -31,7 +32,7 @@ impl Table for RowCounts {
     const ID: u8 = 65;
     const NAME: &'static str = "row_count";
     const SEALED: bool = false;
-    /// Id of the table.
+    /// The counted table's ID.
     type Key = u8;
     type Value = u64;
 

@@ -1,7 +1,8 @@
-//! Table `run_versions`: the versions of the program that have run the cluster.
+//! Table `run_versions`: the history of Tenure versions that have run on the active node.
 //!
-//! Key: fixed. Value: sealed; each [`RunVersion`], the first one first. Lifetime: from the first activation
-//! on; the active node adds its own version if it isn't there.
+//! - Key: fixed.
+//! - Value (encrypted): a list of [`RunVersion`], oldest first.
+//! - Lifetime: from the first activation. The active node adds its own version if it is missing.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -10,15 +11,15 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::types::UnixMillis;
 
-/// The table.
+/// The table that holds the version history.
 pub enum RunVersions {}
 
-/// A version that has run the cluster.
+/// An entry in the version history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunVersion {
-    /// The version.
+    /// The Tenure version.
     pub version: String,
-    /// When a node with it was active for the first time.
+    /// When a node with this version first became active.
     pub first_active: UnixMillis,
 }
 

@@ -1,7 +1,8 @@
-//! Table `seal_config`: how the root key is split.
+//! Table `seal_config`: how the root key is split into shares.
 //!
-//! Key: fixed. Value: in clear, since a sealed node shows it. Lifetime: from init on;
-//! `rekey` replaces it.
+//! - Key: fixed.
+//! - Value (plaintext): sealed nodes report it.
+//! - Lifetime: from init. `rekey` replaces it.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -10,7 +11,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::types::UnixMillis;
 
-/// The table.
+/// The table that holds the seal configuration.
 pub enum SealConfigs {}
 
 /// How the root key is split.
@@ -18,9 +19,9 @@ pub enum SealConfigs {}
 pub struct SealConfig {
     /// Number of shares.
     pub shares: u8,
-    /// How many of them open the seal.
+    /// Number of shares required to unseal.
     pub threshold: u8,
-    /// When they were made.
+    /// When the shares were generated.
     pub created: UnixMillis,
 }
 

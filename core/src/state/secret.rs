@@ -1,8 +1,10 @@
-//! Table `secret`: the secrets of kv version 1, and after an upgrade to version 2 those that
-//! were not touched since.
+//! Table `secret`: kv version 1 secrets. After an upgrade to version 2, it still holds the secrets
+//! that have not been modified since.
 //!
-//! Key: the mount's id, the hash of the whole name, each segment keyed by the one before.
-//! Value: sealed [`SecretRecord`]. Lifetime: until it is deleted, or version 2 writes it anew.
+//! - Key: the mount ID and the hash of the full name, in which each segment is keyed by the
+//!   previous one.
+//! - Value (encrypted): [`SecretRecord`].
+//! - Lifetime: until the secret is deleted or converted to version 2.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -14,28 +16,28 @@ use crate::{
     types::{MountId, Secret, UnixMillis},
 };
 
-/// The table.
+/// The table of kv version 1 secrets.
 pub enum Secrets {}
 
-/// A secret: mount and name.
+/// The key of a secret: its mount ID and name hash.
 pub type SecretKey = (MountId, NameHash);
 
-/// A secret.
+/// A kv version 1 secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretRecord {
-    /// JSON text of one object, as it was written.
+    /// The data, as the JSON object that was written.
     pub data: Secret<Vec<u8>>,
-    /// When it was written.
+    /// When the secret was written.
     pub written: UnixMillis,
 }
 
-/// The key of what belongs to one name in one mount.
+/// Encodes a secret's key.
 pub(super) fn write_secret_key((mount, name): &SecretKey, out: &mut Vec<u8>) {
     out.extend_from_slice(mount.as_bytes());
     out.extend_from_slice(name.as_bytes());
 }
 
-/// Reads it back.
+/// Decodes a secret's key.
 pub(super) fn read_secret_key(bytes: &[u8]) -> Option<SecretKey> {
     let (mount, name) = bytes.split_at_checked(MountId::BYTES)?;
     Some((MountId::from_slice(mount)?, NameHash::from_slice(name)?))

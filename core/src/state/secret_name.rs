@@ -1,10 +1,10 @@
-//! Table `secret_name`: the names in the folders of a mount.
+//! Table `secret_name`: the names in each directory of a mount.
 //!
-//! Key: the mount's id, the folder's hash, the hash of the name in it: one level lies together
-//! and is listed by one scan, whatever lies below. A folder's hash is that of its own name;
-//! the mount's id stands for the mount itself, so that equal names in two mounts look
-//! different. Value: sealed; the name, which nothing else shows. Lifetime: as long as a secret
-//! of this name or below it exists.
+//! - Key: the mount ID, the directory's hash and the name's hash. One directory level is a key
+//!   range, so a single scan lists it. A directory's hash is that of its own name. The root's hash
+//!   comes from the mount ID, so equal names in two mounts have different hashes.
+//! - Value (encrypted): the name, which is stored nowhere else.
+//! - Lifetime: as long as a secret exists with this name or under it.
 
 use std::fmt;
 
@@ -15,28 +15,28 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{barrier::NameHash, types::MountId};
 
-/// The table.
+/// The table of secret and directory names.
 pub enum SecretNames {}
 
-/// Where a name stands.
+/// The key of a name in a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretNameKey {
-    /// In which mount.
+    /// The mount ID.
     pub mount: MountId,
-    /// In which folder.
+    /// Hash of the containing directory.
     pub folder: NameHash,
-    /// The name.
+    /// Hash of the name.
     pub name: NameHash,
 }
 
-/// A name. It is a secret, a folder, or both: never neither. `Debug` doesn't show it.
+/// A name that is a secret, a directory or both, but never neither. `Debug` hides the name.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecretNameRecord {
     /// The name, one segment of a path.
     pub name: String,
-    /// There is a secret of this name.
+    /// Whether a secret has this name.
     pub secret: bool,
-    /// There are names below it.
+    /// Whether other names exist under this one.
     pub folder: bool,
 }
 

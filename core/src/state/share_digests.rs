@@ -1,7 +1,9 @@
-//! Table `share_digests`: by which a share of the key is told from anything else.
+//! Table `share_digests`: salted digests for recognizing valid key shares.
 //!
-//! Key: fixed. Value: in clear, since a sealed node judges by it. Lifetime: from init on; new with
-//! each set of shares. A cluster that was made before there were any has none until its next rekey.
+//! - Key: fixed.
+//! - Value (plaintext): sealed nodes use it to validate submitted shares.
+//! - Lifetime: from init, replaced with each new set of shares. A cluster initialized before this
+//!   table existed has no row until its next rekey.
 
 use aws_lc_rs::hmac;
 use prost::Message;
@@ -15,7 +17,7 @@ use crate::{
     random::{Random, array},
 };
 
-/// The table.
+/// The table that holds the share digests.
 pub enum ShareDigestSets {}
 
 const SALT_BYTES: usize = 32;
@@ -29,16 +31,16 @@ pub struct ShareDigests {
 }
 
 impl ShareDigests {
-    /// The digests of these shares, under a new salt.
+    /// Computes the digests of these shares with a new salt.
     pub fn of(shares: &[Share], random: &mut dyn Random) -> Self {
         let salt = array(random);
         let mut digests: Vec<_> = shares.iter().map(|share| digest(&salt, share)).collect();
-        // In the order of the shares they would tell which holder has which.
+        // Sort, so that the order does not reveal which holder has which share.
         digests.sort_unstable();
         Self { salt, digests }
     }
 
-    /// Whether this is one of the shares.
+    /// Returns whether `share` is one of the shares, in constant time.
     pub fn has(&self, share: &Share) -> bool {
         let given = digest(&self.salt, share);
         let found = self.digests.iter().fold(Choice::from(0), |found, known| {
@@ -47,7 +49,7 @@ impl ShareDigests {
         found.into()
     }
 
-    /// As they are stored, and sent to a node that wants to join.
+    /// Encodes the digests for storage, or for sending to a joining node.
     pub fn to_bytes(&self) -> Vec<u8> {
         let plain = proto::ShareDigests {
             format: FORMAT,
@@ -57,7 +59,7 @@ impl ShareDigests {
         plain.encode_to_vec()
     }
 
-    /// Reads them back; `None` for bytes that this build doesn't understand.
+    /// Decodes the digests. Returns `None` if the bytes are malformed or in an unknown format.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let plain = proto::ShareDigests::decode(bytes)
             .ok()

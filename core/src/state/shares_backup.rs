@@ -1,8 +1,9 @@
-//! Table `shares_backup`: the shares of the last rekey that was to be kept, each encrypted to the
-//! PGP key of its holder: nobody here can read them.
+//! Table `shares_backup`: the shares from the last rekey that requested a backup. Each is encrypted
+//! to its holder's PGP key, so the server cannot read it.
 //!
-//! Key: which shares (one byte). Value: sealed [`SharesBackup`]. Lifetime: from the moment when
-//! they are in force until they are deleted or others are kept.
+//! - Key: the kind of shares (one byte).
+//! - Value (encrypted): [`SharesBackup`].
+//! - Lifetime: from when the shares take effect until the backup is deleted or replaced.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -11,15 +12,15 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::token::Shares;
 
-/// The table.
+/// The table of key share backups.
 pub enum SharesBackups {}
 
-/// Shares that were kept.
+/// A backup of key shares.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharesBackup {
-    /// Of the rekey that made them.
+    /// The nonce of the rekey that generated the shares.
     pub nonce: String,
-    /// They, in their order.
+    /// The encrypted shares, in their original order.
     pub shares: Vec<EncryptedShare>,
 }
 

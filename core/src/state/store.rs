@@ -1,4 +1,4 @@
-//! What core needs of the replicated store: a pinned state of opaque records.
+//! The interface that `core` needs from the replicated store: a pinned snapshot of opaque records.
 
 use std::error::Error;
 
@@ -6,31 +6,31 @@ use bytes::Bytes;
 
 use crate::cluster_version::ClusterVersion;
 
-/// A record as it is stored.
+/// A raw stored record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
-    /// The value, sealed for most tables.
+    /// The value, which is encrypted for most tables.
     pub value: Bytes,
     /// Revision of the transaction that created the record.
     pub create_revision: u64,
-    /// Revision of the transaction that wrote it last.
+    /// Revision of the transaction that last wrote the record.
     pub mod_revision: u64,
 }
 
-/// Reading failed below the seam.
+/// An error from reading the underlying store.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The state that was pinned has been replaced by a snapshot: read again from a new one.
-    #[error("the state was replaced while it was read")]
+    /// A snapshot replaced the pinned state. Retry the read on the new state.
+    #[error("the state was replaced by a snapshot during the read")]
     Ended,
-    /// The disk, or what is on it.
-    #[error("reading the state failed")]
+    /// A disk error or corrupt data.
+    #[error("failed to read the state")]
     Failed(#[source] Box<dyn Error + Send + Sync>),
 }
 
 /// A pinned state of the replicated store: all reads see the same revision.
 pub trait Store: Send + Sync {
-    /// One record.
+    /// Returns the record at `key`, if any.
     fn get(&self, key: &[u8]) -> Result<Option<Stored>, StoreError>;
 
     /// Returns the revision that last wrote a record. Implementations should not copy the value.
@@ -38,8 +38,8 @@ pub trait Store: Send + Sync {
         Ok(self.get(key)?.map(|stored| stored.mod_revision))
     }
 
-    /// The first `limit` records from `start` (inclusive) to `end` (exclusive), in order. Where they are large it may
-    /// give fewer, but at least one.
+    /// Returns the first `limit` records from `start` (inclusive) to `end` (exclusive), in key
+    /// order. If the records are large, it may return fewer, but at least one.
     fn scan(
         &self,
         start: &[u8],
@@ -47,7 +47,7 @@ pub trait Store: Send + Sync {
         limit: usize,
     ) -> Result<Vec<(Bytes, Stored)>, StoreError>;
 
-    /// The revision of this state.
+    /// Returns the revision of this state.
     fn revision(&self) -> u64;
 
     /// Returns the cluster version of this state. The default, for a store that holds only a few

@@ -1,8 +1,9 @@
-//! Table `stored_root_key`: the root key as the provider of auto-unseal sealed it.
+//! Table `stored_root_key`: the root key, encrypted by the auto-unseal provider.
 //!
-//! Key: fixed. Value: not sealed by the barrier: a sealed node reads it, has the provider open
-//! it, and opens itself. Lifetime: from an init with auto-unseal on; replaced when the
-//! provider's key changes.
+//! - Key: fixed.
+//! - Value: not encrypted by the barrier. A sealed node reads it, has the provider decrypt it, and
+//!   unseals itself.
+//! - Lifetime: from init with auto-unseal. Replaced when the provider's key changes.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -10,22 +11,22 @@ use zeroize::Zeroizing;
 
 use super::table::{FORMAT, Table, known_format};
 
-/// The table.
+/// The table that holds the provider-encrypted root key.
 pub enum StoredRootKeys {}
 
-/// A root key that a provider sealed.
+/// A root key encrypted by an auto-unseal provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredRootKey {
-    /// Kind of the provider.
+    /// The provider type.
     pub provider: String,
-    /// The provider's key; empty where the ciphertext names it itself.
+    /// The ID of the provider's key. Empty if the ciphertext identifies the key itself.
     pub key_id: String,
     /// The ciphertext.
     pub sealed: Vec<u8>,
 }
 
 impl StoredRootKey {
-    /// The record as it is stored, and as it is sent to a node that wants to join.
+    /// Encodes the record for storage, or for sending to a joining node.
     pub fn to_bytes(&self) -> Vec<u8> {
         let plain = proto::StoredRootKey {
             format: FORMAT,
@@ -36,7 +37,7 @@ impl StoredRootKey {
         plain.encode_to_vec()
     }
 
-    /// Reads it back; `None` for bytes that this build doesn't understand.
+    /// Decodes the record. Returns `None` if the bytes are malformed or in an unknown format.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let plain = proto::StoredRootKey::decode(bytes)
             .ok()

@@ -1,58 +1,58 @@
-//! What a table is: an id, a key layout, a value. It holds no rows.
+//! The [`Table`] trait, which defines a table's ID and its key and value encodings.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-/// First byte of every key above the seam.
+/// The first byte of every application-layer key.
 pub const TAG: u8 = 0x02;
 
-/// A table. Implementations are empty types; each lives in a file of its own.
+/// The schema of a table. Each implementation is an empty type in its own file.
 pub trait Table {
-    /// Second byte of its keys. Never used for anything else, even after the table is gone.
+    /// The second byte of the table's keys. Never reused, even after a table is removed.
     const ID: u8;
-    /// Its name, for errors.
+    /// The table's name, for error messages.
     const NAME: &'static str;
-    /// Whether the barrier seals its values.
+    /// Whether the barrier encrypts the table's values.
     const SEALED: bool;
-    /// Whether a key is the revision of the transaction that writes it, which the sequencer puts
-    /// in. Such a value is sealed for the table, not for its key.
+    /// Whether the key is the revision of the writing transaction, which the sequencer fills in.
+    /// The ciphertext is then bound to the table instead of the key.
     const AT_REVISION: bool = false;
 
-    /// What its rows are found by.
+    /// The key type.
     type Key: Clone;
-    /// What its rows hold.
+    /// The value type.
     type Value;
 
-    /// Appends the key, after tag and id.
+    /// Appends the encoded key to `out`, which already holds the tag and table ID.
     fn write_key(key: &Self::Key, out: &mut Vec<u8>);
-    /// Reads a key back, without tag and id.
+    /// Decodes a key without its tag and table ID.
     fn read_key(bytes: &[u8]) -> Option<Self::Key>;
-    /// The value as bytes, before it is sealed.
+    /// Encodes a value, before any encryption.
     fn encode(value: &Self::Value) -> Zeroizing<Vec<u8>>;
-    /// Reads a value back; `None` for bytes that this build doesn't understand.
+    /// Decodes a value. Returns `None` if the bytes are malformed or in an unknown format.
     fn decode(bytes: &[u8]) -> Option<Self::Value>;
 }
 
-/// A row that was read.
+/// A decoded row.
 pub struct Row<T: Table> {
-    /// Its key.
+    /// The row's key.
     pub key: T::Key,
-    /// Its value.
+    /// The row's value.
     pub value: T::Value,
-    /// Revision that created it.
+    /// Revision that created the row.
     pub create_revision: u64,
-    /// Revision that wrote it last.
+    /// Revision that last wrote the row.
     pub mod_revision: u64,
 }
 
-/// The storage key of a row.
+/// Returns the storage key of a row.
 pub fn key_of<T: Table>(key: &T::Key) -> Bytes {
     let mut out = vec![TAG, T::ID];
     T::write_key(key, &mut out);
     out.into()
 }
 
-/// The place that a value is sealed for.
+/// Returns the associated data that binds a value's ciphertext to its location.
 pub(super) fn place_of<T: Table>(key: &[u8]) -> &[u8] {
     if T::AT_REVISION {
         key.get(..2).unwrap_or(key)
@@ -61,16 +61,16 @@ pub(super) fn place_of<T: Table>(key: &[u8]) -> &[u8] {
     }
 }
 
-/// All keys of the table that begin with `prefix` (of the key without tag and id), as
-/// start and end of a range.
+/// Returns the start and end of the range of the table's keys that begin with `prefix`. The prefix
+/// excludes the tag and table ID.
 pub fn range_of<T: Table>(prefix: &[u8]) -> (Bytes, Bytes) {
     let start = [&[TAG, T::ID], prefix].concat();
     let end = after_prefix(&start);
     (start.into(), end.into())
 }
 
-/// The smallest key above all that begin with `prefix`, which begins with [`TAG`] and so
-/// always has one.
+/// Returns the smallest key greater than all keys that begin with `prefix`. One always exists,
+/// because the prefix begins with [`TAG`].
 fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -82,17 +82,17 @@ fn after_prefix(prefix: &[u8]) -> Vec<u8> {
     end
 }
 
-/// The key without tag and id, if it is one of this table.
+/// Returns the key without its tag and table ID, or `None` if it belongs to another table.
 pub(crate) fn strip<T: Table>(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(&[TAG, T::ID])
 }
 
-/// Whether a record's format is one that this build reads.
+/// Returns whether this build can read a record format.
 pub(super) fn known_format(format: u32) -> bool {
     format == FORMAT
 }
 
-/// Version of the records that this build writes.
+/// The record format that this build writes.
 pub(super) const FORMAT: u32 = 1;
 
 #[cfg(test)]

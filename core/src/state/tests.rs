@@ -1,4 +1,5 @@
-//! Every table's round trip, and what must not pass: swapped values, other formats.
+//! Round-trip tests for every table, and checks that swapped values and unknown formats are
+//! rejected.
 
 mod audits;
 mod backends;
@@ -28,7 +29,7 @@ use crate::{
     },
 };
 
-/// Randomness that isn't, for bytes that stay the same.
+/// A fake random source that returns only sevens, for reproducible bytes.
 struct Sevens;
 
 impl Random for Sevens {
@@ -48,8 +49,8 @@ fn barrier() -> Barrier {
     .unwrap()
 }
 
-/// Writes a row and reads it back: through get, through scan, and its key through the
-/// key's own round trip.
+/// Writes a row and reads it back with both `get` and `scan`, checking that its key round-trips
+/// too.
 fn round_trip<T: Table>(key: &T::Key, value: &T::Value) -> Row<T> {
     let (mut store, barrier) = (MemoryStore::default(), barrier());
     let mut txn = Txn::default();
@@ -224,7 +225,7 @@ proptest! {
         };
         let due = Due { at, kind };
         same::<TimeIndex>(&due, &());
-        // Due exactly from its moment on.
+        // A row is due from exactly its expiry time.
         let raw = key_of::<TimeIndex>(&due);
         let within = |cursor: &DueCursor, now| {
             let (start, end) = TimeIndex::due_range(cursor, now);
@@ -253,8 +254,7 @@ proptest! {
         }
     }
 
-    /// Whoever goes through the index with a cursor, and is told what is written, passes
-    /// over no row, wherever it is written.
+    /// A reader that rewinds its cursor on every write never skips a row, wherever it is written.
     #[test]
     fn a_cursor_skips_no_row(
         steps in prop::collection::vec((0u64..50, any::<[u8; 32]>(), 1usize..4, 0u64..8), 1..80),
@@ -275,7 +275,7 @@ proptest! {
                 rows.remove(&key_of::<TimeIndex>(&due));
                 cursor = DueCursor::after(&due);
             }
-            // What is due and still there lies behind the cursor.
+            // Every remaining due row is at or after the cursor.
             let (start, _) = TimeIndex::due_range(&cursor, UnixMillis::new(now));
             let first = rows.iter().next().filter(|(_, due)| due.at.get() <= now);
             prop_assert!(first.is_none_or(|(key, _)| *key >= start));
@@ -379,8 +379,7 @@ proptest! {
     }
 }
 
-/// A record without an expiry, or with 0 uses, must not become an immortal or unlimited
-/// token.
+/// A record with no expiry or with 0 uses must not become a non-expiring or unlimited token.
 #[test]
 fn missing_fields_are_corrupt_not_forever() {
     use prost::Message;
@@ -440,7 +439,7 @@ fn a_value_moved_to_another_key_does_not_open() {
     );
     store.tamper(raw_a, at_b);
     store.tamper(raw_b, at_a.clone());
-    // Under the same hash in another table, too.
+    // Also move a value to the same hash in another table.
     store.tamper(key_of::<OrphanMarkers>(&a), at_a);
     let view = View::new(&store, &barrier);
     let forged = |result: Result<bool, ReadError>| {
@@ -481,7 +480,7 @@ fn a_view_notes_absences_and_ranges() {
     assert_eq!(reads.revision, 1);
     assert!(reads.keys.contains(&key_of::<Tokens>(&hash(1))));
     assert!(reads.keys.contains(&key_of::<Tombstones>(&hash(4))));
-    // A page counts up to its last row, the whole range to its end.
+    // A full page is recorded up to its last row, and a complete scan to the end of its range.
     let second = key_of::<TokenChildren>(&(hash(9), hash(2)));
     let third = key_of::<TokenChildren>(&(hash(9), hash(3)));
     assert!(
@@ -511,7 +510,7 @@ fn only_plain_tables_are_read_without_a_barrier() {
     assert!(read_plain::<RootKeys>(&store, &()).is_err());
 }
 
-/// Nothing that is written shows in clear what it is about.
+/// No stored key or value contains identifying data in plaintext.
 #[test]
 fn no_canary_is_stored_in_clear() {
     let (mut store, barrier) = (MemoryStore::default(), barrier());
@@ -591,7 +590,7 @@ fn no_canary_is_stored_in_clear() {
     }
 }
 
-/// What is on disk must be read by every later version: these bytes never change.
+/// Every later version must be able to read stored data, so these bytes must never change.
 #[test]
 fn the_bytes_on_disk_are_frozen() {
     let hash = |byte| TokenHash::from_slice(&[byte; 32]).unwrap();

@@ -1,9 +1,11 @@
-//! Table `time_index`: what ends when, in order of time.
+//! Table `time_index`: expiring records, ordered by expiry time.
 //!
-//! Key: the expiry (ms, big endian), the kind, the key of the record. Value: none: the
-//! time in the key is the version of the expiry that the row was written for. Whoever
-//! acts on a row reads the record first and does nothing if the record ends at another
-//! time, so that an old row never ends a renewed record. Lifetime: as that expiry.
+//! - Key: the expiry time (ms, big-endian), the record's kind and the record's key.
+//! - Value: none.
+//! - Lifetime: until the record expires, is renewed or is deleted.
+//!
+//! A consumer reads the record first, and ignores the row if the record's expiry time differs. A
+//! stale row therefore never expires a renewed record.
 
 use bytes::Bytes;
 use zeroize::Zeroizing;
@@ -14,26 +16,26 @@ use crate::{
     types::UnixMillis,
 };
 
-/// The table.
+/// The index of records by expiry time.
 pub enum TimeIndex {}
 
-/// What ends.
+/// The record that an index row refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DueKind {
     /// A token.
     Token(TokenHash),
-    /// The answer that is kept for a request id.
+    /// An idempotency record.
     Dedupe(RequestHash),
     /// A lease.
     Lease(NameChain),
 }
 
-/// A row: what ends, and when.
+/// An index row: a record and its expiry time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Due {
-    /// When.
+    /// The expiry time.
     pub at: UnixMillis,
-    /// What.
+    /// The expiring record.
     pub kind: DueKind,
 }
 
@@ -41,30 +43,30 @@ const TOKEN: u8 = 1;
 const DEDUPE: u8 = 2;
 const LEASE: u8 = 3;
 
-/// A place in the index: everything before it has been dealt with, unless it was written
-/// since; whoever holds a cursor is told of that and [rewinds](Self::rewind) it.
+/// A position in the index. All earlier rows have been processed, unless they were written later.
+/// The cursor's owner is notified of such writes and [rewinds](Self::rewind) it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueCursor(Bytes);
 
 impl Default for DueCursor {
-    /// The beginning.
+    /// Returns the start of the index.
     fn default() -> Self {
         Self(range_of::<TimeIndex>(&[]).0)
     }
 }
 
 impl DueCursor {
-    /// Before everything that ends at `at`.
+    /// Returns the position before all rows that expire at `at`.
     pub fn at(at: UnixMillis) -> Self {
         Self(range_of::<TimeIndex>(&at.get().to_be_bytes()).0)
     }
 
-    /// Behind a row.
+    /// Returns the position just after a row.
     pub fn after(due: &Due) -> Self {
         Self(super::successor(&key_of::<TimeIndex>(due)))
     }
 
-    /// Goes back, if need be, before everything that ends at `at`.
+    /// Moves back, if necessary, to before all rows that expire at `at`.
     pub fn rewind(&mut self, at: UnixMillis) {
         let place = Self::at(at);
         if place.0 < self.0 {
@@ -74,9 +76,9 @@ impl DueCursor {
 }
 
 impl TimeIndex {
-    /// The rows from `from` on that are due at `now`.
+    /// Returns the range of rows, starting at `from`, that are due at `now`.
     pub fn due_range(from: &DueCursor, now: UnixMillis) -> (Bytes, Bytes) {
-        // What ends at `now` is due: an expiry is past from its moment on.
+        // Rows that expire exactly at `now` are due.
         let end = match now.get().checked_add(1) {
             Some(after) => range_of::<Self>(&after.to_be_bytes()).0,
             None => range_of::<Self>(&[]).1,
@@ -84,18 +86,18 @@ impl TimeIndex {
         (from.0.clone().min(end.clone()), end)
     }
 
-    /// The rows from `from` on.
+    /// Returns the range of all rows starting at `from`.
     pub fn range_from(from: &DueCursor) -> (Bytes, Bytes) {
         (from.0.clone(), range_of::<Self>(&[]).1)
     }
 
-    /// The rows from `from` on that end before `end`.
+    /// Returns the range of rows, starting at `from`, that expire before `end`.
     pub fn range_before(from: &DueCursor, end: UnixMillis) -> (Bytes, Bytes) {
         let end = DueCursor::at(end).0;
         (from.0.clone().min(end.clone()), end)
     }
 
-    /// When a row ends, by its storage key; `None` for a key of another table.
+    /// Returns the expiry time in a storage key, or `None` if the key belongs to another table.
     pub fn time_of(key: &[u8]) -> Option<UnixMillis> {
         let (at, _) = strip::<Self>(key)?.split_first_chunk::<8>()?;
         Some(UnixMillis::new(u64::from_be_bytes(*at)))

@@ -1,8 +1,11 @@
-//! Table `token`: what is known of a token.
+//! Table `token`: token records.
 //!
-//! Key: the hash of its id (the id itself is stored nowhere). Value: sealed
-//! [`TokenRecord`]. Lifetime: from creation until clean-up. That a record exists doesn't
-//! mean that the token lives: its expiry, its ancestors and the tombstones decide.
+//! - Key: the hash of the token ID. The ID itself is never stored.
+//! - Value (encrypted): [`TokenRecord`].
+//! - Lifetime: from creation until cleanup.
+//!
+//! A stored token is not necessarily valid: that depends on its expiry time, its ancestors and the
+//! tombstones.
 
 use std::num::NonZeroU32;
 
@@ -19,60 +22,60 @@ use crate::{
     },
 };
 
-/// The table.
+/// The table of tokens.
 pub enum Tokens {}
 
-/// A token. Everything but its uses and its expiry is fixed when it is made.
+/// A token's properties. Only its remaining uses and its expiry change after creation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRecord {
-    /// Handle for those who manage it. `None` for a batch token, of which no record is stored.
+    /// The token's accessor. `None` for a batch token, whose record is not stored.
     pub accessor: Option<Accessor>,
-    /// Hashes of the ancestors, oldest first, the parent last. Empty: an orphan.
+    /// Hashes of the ancestors, oldest first and the parent last. Empty for an orphan.
     pub ancestors: Vec<TokenHash>,
-    /// What it may do.
+    /// The token's policies.
     pub policies: PolicySet,
-    /// The request path that made it.
+    /// The source path: the request path that issued the token.
     pub path: String,
-    /// Name for listings.
+    /// The name shown in listings.
     pub display_name: DisplayName,
-    /// Free-form data of its maker.
+    /// Arbitrary metadata supplied at creation.
     pub meta: Meta,
-    /// Uses that are left, if they are limited.
+    /// Remaining uses, if limited.
     pub uses_left: Option<NonZeroU32>,
-    /// When it was made.
+    /// When the token was created.
     pub created: UnixMillis,
-    /// When it ends by itself.
+    /// When the token expires.
     pub expiry: Expiry,
-    /// What it was granted when it was made; `None` if it was made without an end.
+    /// The TTL at creation. `None` for a non-expiring token.
     pub creation_ttl: Option<Ttl>,
-    /// The longest life that its maker allows.
+    /// A hard limit on the token's lifetime, set at creation.
     pub explicit_max_ttl: Option<Ttl>,
-    /// Each renewal gives it this long.
+    /// For a periodic token, the TTL that each renewal grants.
     pub period: Option<Ttl>,
-    /// Whether it can be renewed.
+    /// Whether the token can be renewed.
     pub renewable: bool,
-    /// When it was renewed last.
+    /// When the token was last renewed.
     pub last_renewal: Option<UnixMillis>,
-    /// What a renewal asked for last: one that asks for nothing asks for that again.
+    /// The last requested increment, which a renewal without an increment reuses.
     pub last_increment: Option<Ttl>,
-    /// The role that it was made with.
+    /// The role that the token was created with.
     pub role: Option<RoleName>,
-    /// Networks that it may be used from.
+    /// Networks from which the token may be used.
     pub bound_cidrs: Cidrs,
-    /// The entity that it belongs to, which may be disabled or gone.
+    /// The token's entity, which may have been disabled or deleted.
     pub entity: Option<EntityId>,
-    /// The login that made it.
+    /// The login that issued the token.
     pub login: Option<LoginRecord>,
 }
 
-/// What an auth method is asked by when a token of one of its logins is renewed.
+/// The login details that are passed to the auth method when its token is renewed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginRecord {
-    /// Its mount.
+    /// The auth method's mount.
     pub mount: MountId,
-    /// What it calls who logged in.
+    /// The user's name within the auth method.
     pub alias: String,
-    /// What it left for itself.
+    /// Opaque data that the auth method stored for renewals.
     pub renewal: Secret<Vec<u8>>,
 }
 
@@ -181,7 +184,7 @@ impl Table for Tokens {
     }
 }
 
-/// The id of an entity that may be there.
+/// Decodes an optional entity ID. The outer `None` means that it is malformed.
 pub(crate) fn entity(bytes: Option<&[u8]>) -> Option<Option<EntityId>> {
     match bytes {
         None => Some(None),
@@ -189,7 +192,7 @@ pub(crate) fn entity(bytes: Option<&[u8]>) -> Option<Option<EntityId>> {
     }
 }
 
-/// Metadata as it is stored.
+/// Converts metadata to its stored form.
 pub(crate) fn meta_entries(meta: &Meta) -> Vec<proto::MetaEntry> {
     let entry = |(key, value): (&str, &str)| proto::MetaEntry {
         key: key.into(),
@@ -198,12 +201,12 @@ pub(crate) fn meta_entries(meta: &Meta) -> Vec<proto::MetaEntry> {
     meta.iter().map(entry).collect()
 }
 
-/// Metadata that was stored.
+/// Decodes stored metadata.
 pub(crate) fn meta(entries: Vec<proto::MetaEntry>) -> Option<Meta> {
     Meta::new(entries.into_iter().map(|entry| (entry.key, entry.value))).ok()
 }
 
-/// The name of a role that may be there.
+/// Decodes an optional role name. The outer `None` means that it is malformed.
 pub(crate) fn role(text: Option<&str>) -> Option<Option<RoleName>> {
     text.map(RoleName::parse).transpose().ok()
 }

@@ -1,14 +1,16 @@
-//! Table `token_child`: the tree, from parents to children, for clean-up alone.
+//! Table `token_child`: indexes each token's children. Only cleanup uses it. A token with an empty
+//! range is a leaf.
 //!
-//! Key: the parent's hash, the child's hash. Value: none. Lifetime: as the child's record.
-//! A parent whose range is empty is a leaf.
+//! - Key: the parent's hash and the child's hash.
+//! - Value: none.
+//! - Lifetime: same as the child's record.
 
 use zeroize::Zeroizing;
 
 use super::table::Table;
 use crate::barrier::TokenHash;
 
-/// The table.
+/// The index of tokens by parent.
 pub enum TokenChildren {}
 
 impl Table for TokenChildren {

@@ -1,8 +1,9 @@
-//! Table `token_lease`: the leases of tokens, by their ids, so that tokens are found by the path
-//! that made them.
+//! Table `token_lease`: indexes tokens by their lease IDs, so that they can be found by source
+//! path.
 //!
-//! Key: the hashes of the id's segments, as those of leases. Value: sealed; the hash of the token,
-//! whose record says all else. Lifetime: as the record of its token.
+//! - Key: the hashes of the lease ID's segments, as for leases.
+//! - Value (encrypted): the token's hash. All other details are in the token's record.
+//! - Lifetime: same as the token's record.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -11,7 +12,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::barrier::{NameChain, TokenHash};
 
-/// The table.
+/// The index of tokens by lease ID.
 pub enum TokenLeases {}
 
 impl Table for TokenLeases {

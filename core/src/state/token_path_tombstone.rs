@@ -1,11 +1,13 @@
-//! Table `token_path_tombstone`: the tokens that were made under a path are revoked.
+//! Table `token_path_tombstone`: revokes the tokens issued under a source path.
 //!
-//! Key: the hashes of the path's segments. Value: sealed; when. Its `mod_revision` is what counts:
-//! a token that was made under the path dies if it was made at or before it. Lifetime: until no
-//! such token is left, and as long as a batch token lives at most, since those are stored nowhere.
+//! - Key: the hashes of the path's segments.
+//! - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it revokes
+//!   the tokens created at or before it.
+//! - Lifetime: until no revoked token remains, and at least the max TTL of a batch token, because
+//!   those are not stored.
 //!
-//! The row of no segments is no tombstone. It is written with each of them, and every node knows its
-//! revision by heart: what is younger was revoked by none.
+//! The row with the empty key is not a tombstone. It is rewritten with every tombstone, and each
+//! node holds its revision in memory: no path tombstone can affect a newer token.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -14,7 +16,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{barrier::NameChain, types::UnixMillis};
 
-/// The table.
+/// The table of source path tombstones.
 pub enum TokenPathTombstones {}
 
 impl Table for TokenPathTombstones {
@@ -22,7 +24,7 @@ impl Table for TokenPathTombstones {
     const NAME: &'static str = "token_path_tombstone";
     const SEALED: bool = true;
     type Key = NameChain;
-    /// When it was written.
+    /// When the tombstone was written.
     type Value = UnixMillis;
 
     fn write_key(key: &NameChain, out: &mut Vec<u8>) {

@@ -1,7 +1,8 @@
-//! Table `token_role`: what tokens are made like.
+//! Table `token_role`: token roles, which are templates for creating tokens.
 //!
-//! Key: the keyed hash of the name. Value: sealed [`TokenRoleRecord`]. Lifetime: until the role is
-//! deleted; the tokens that were made with it live on, and can't be renewed any more.
+//! - Key: the keyed hash of the name.
+//! - Value (encrypted): [`TokenRoleRecord`].
+//! - Lifetime: until the role is deleted. Its tokens then stay valid, but cannot be renewed.
 
 use std::num::NonZeroU32;
 
@@ -15,20 +16,20 @@ use crate::{
     types::{Cidrs, PolicyName, RoleName, Ttl},
 };
 
-/// The table.
+/// The table of token roles.
 pub enum TokenRoles {}
 
-/// What a role or an auth method says of the kind of its tokens.
+/// The token type that a role or auth method issues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RoleTokenType {
-    /// Service tokens, whatever is asked.
+    /// Always service tokens.
     Service,
-    /// Batch tokens, whatever is asked.
+    /// Always batch tokens.
     Batch,
-    /// Service tokens unless asked otherwise.
+    /// Service tokens, unless the request specifies otherwise.
     #[default]
     DefaultService,
-    /// Batch tokens unless asked otherwise.
+    /// Batch tokens, unless the request specifies otherwise.
     DefaultBatch,
 }
 
@@ -53,42 +54,42 @@ impl RoleTokenType {
     }
 }
 
-/// A role.
+/// A token role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRoleRecord {
-    /// Its name.
+    /// The role's name.
     pub name: RoleName,
-    /// Policies that its tokens may have. (Not a set of policies as a token has it, in which `root`
-    /// swallows the others.)
+    /// Policies that the role's tokens may have. This is not a `PolicySet`, in which `root` would
+    /// replace all others.
     pub allowed: Vec<PolicyName>,
-    /// Policies that they may not.
+    /// Policies that the tokens must not have.
     pub disallowed: Vec<PolicyName>,
-    /// Patterns of policies that they may have, "*" for anything.
+    /// Glob patterns of allowed policies, in which "*" matches anything.
     pub allowed_globs: Vec<PolicyName>,
-    /// Patterns of policies that they may not.
+    /// Glob patterns of disallowed policies.
     pub disallowed_globs: Vec<PolicyName>,
-    /// Whether they have no parent.
+    /// Whether the tokens are orphans.
     pub orphan: bool,
-    /// Whether they can be renewed.
+    /// Whether the tokens can be renewed.
     pub renewable: bool,
-    /// What their path ends with.
+    /// A suffix appended to the tokens' source path.
     pub path_suffix: Option<RoleName>,
-    /// Makes them periodic.
+    /// If set, the tokens are periodic with this period.
     pub period: Option<Ttl>,
-    /// Their longest life.
+    /// A hard limit on the tokens' lifetime.
     pub explicit_max_ttl: Option<Ttl>,
-    /// How often they can be used.
+    /// The tokens' use limit.
     pub num_uses: Option<NonZeroU32>,
-    /// Networks that they may be used from.
+    /// Networks from which the tokens may be used.
     pub bound_cidrs: Cidrs,
-    /// Their kind.
+    /// The type of token to issue.
     pub token_type: RoleTokenType,
-    /// Whether they go without `default`.
+    /// Whether to omit the `default` policy.
     pub no_default_policy: bool,
 }
 
 impl TokenRoleRecord {
-    /// A role that says nothing.
+    /// Creates a role with default settings.
     pub fn new(name: RoleName) -> Self {
         Self {
             name,

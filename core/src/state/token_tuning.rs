@@ -1,6 +1,8 @@
-//! Table `token_tuning`: the bounds of tokens' lifetimes, where they aren't the system's.
+//! Table `token_tuning`: overrides of the system's default and max TTLs for tokens.
 //!
-//! Key: fixed. Value: sealed [`TokenTuning`]. Lifetime: from the first tuning on.
+//! - Key: fixed.
+//! - Value (encrypted): [`TokenTuning`].
+//! - Lifetime: from the first tuning.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -9,15 +11,15 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::types::Ttl;
 
-/// The table.
+/// The table that holds the token TTL overrides.
 pub enum TokenTunings {}
 
-/// Lifetimes of tokens; `None`: the system's.
+/// Token TTL overrides. A `None` field uses the system's value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TokenTuning {
-    /// Life when none is asked for.
+    /// The default TTL.
     pub default_ttl: Option<Ttl>,
-    /// Longest life.
+    /// The max TTL.
     pub max_ttl: Option<Ttl>,
 }
 

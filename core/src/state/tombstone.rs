@@ -1,9 +1,10 @@
-//! Table `token_tombstone`: a token is revoked, with all that descends from it.
+//! Table `token_tombstone`: revokes a token and all its descendants.
 //!
-//! Key: the hash of the token. Value: sealed; when. Its `mod_revision` is what counts: a
-//! record dies if it was created at or before it. Lifetime: until a full scan finds nothing
-//! left under it. The set of pending ones is kept in memory, from keys and revisions
-//! alone: see [`crate::token::Revocations`].
+//! - Key: the token's hash.
+//! - Value (encrypted): the time of revocation. Only the row's `mod_revision` matters: it revokes
+//!   the records created at or before it.
+//! - Lifetime: until a full scan finds nothing left under the token. The keys and revisions of
+//!   pending tombstones are also held in memory; see [`crate::token::Revocations`].
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -12,7 +13,7 @@ use zeroize::Zeroizing;
 use super::table::{FORMAT, Table, known_format};
 use crate::{barrier::TokenHash, types::UnixMillis};
 
-/// The table.
+/// The table of token tombstones.
 pub enum Tombstones {}
 
 impl Table for Tombstones {
@@ -20,7 +21,7 @@ impl Table for Tombstones {
     const NAME: &'static str = "token_tombstone";
     const SEALED: bool = true;
     type Key = TokenHash;
-    /// When it was written.
+    /// When the tombstone was written.
     type Value = UnixMillis;
 
     fn write_key(key: &TokenHash, out: &mut Vec<u8>) {

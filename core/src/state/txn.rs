@@ -1,5 +1,5 @@
-//! Writes, collected. Values are sealed as they are put in. It reads nothing and commits
-//! nothing.
+//! Collects the writes of a transaction, encrypting values as they are added. It neither reads nor
+//! commits.
 
 use std::collections::BTreeSet;
 
@@ -21,11 +21,11 @@ pub enum Op {
         key: Bytes,
         /// The value.
         value: Bytes,
-        /// The revision that created the record, as it was read; `None` creates it.
+        /// The existing record's create revision, as read. `None` creates a new record.
         create_revision: Option<u64>,
     },
-    /// Writes a new record whose key is this prefix and the revision of the transaction, big
-    /// endian: only the sequencer knows it.
+    /// Writes a new record whose key is a prefix followed by the transaction's revision,
+    /// big-endian. Only the sequencer knows that revision.
     PutAtRevision {
         /// The key without the revision.
         prefix: Bytes,
@@ -42,14 +42,15 @@ pub enum Op {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
     ops: Vec<Op>,
-    /// Not sealed yet.
+    /// Events that have not been encrypted into a write yet.
     events: Vec<Event>,
-    /// What it makes and removes, for quotas to count: see [`quota::settle`](crate::quota::settle).
+    /// The leases and tokens created and removed, for quotas. See
+    /// [`quota::settle`](crate::quota::settle).
     pub(crate) tally: Tally,
 }
 
 impl Txn {
-    /// Creates a row, or replaces it as a new one.
+    /// Creates a row. An existing row is replaced and gets a new create revision.
     pub fn insert<T: Table>(
         &mut self,
         barrier: &Barrier,
@@ -60,7 +61,7 @@ impl Txn {
         self.put::<T>(barrier, key, value, None, random)
     }
 
-    /// Replaces a row that was read; it stays as old as it was.
+    /// Replaces a row that was read, preserving its create revision.
     pub fn update<T: Table>(
         &mut self,
         barrier: &Barrier,
@@ -99,8 +100,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Creates or replaces a row of a table that isn't sealed, where there is no barrier
-    /// yet. Rows of sealed tables are refused.
+    /// Creates or replaces a row of an unencrypted table, for use when no barrier is available.
+    /// Fails for encrypted tables.
     pub fn insert_plain<T: Table>(
         &mut self,
         key: &T::Key,
@@ -118,9 +119,9 @@ impl Txn {
         Ok(())
     }
 
-    /// Creates a row that is its key alone, of a table that isn't sealed.
+    /// Creates a row without a value in an unencrypted table.
     pub fn mark<T: Table<Value = ()>>(&mut self, key: &T::Key) {
-        const { assert!(!T::SEALED, "a sealed row is sealed") };
+        const { assert!(!T::SEALED, "key-only rows require an unencrypted table") };
         self.ops.push(Op::Put {
             key: key_of::<T>(key),
             value: Bytes::new(),
@@ -128,27 +129,27 @@ impl Txn {
         });
     }
 
-    /// Deletes a row, if it is there.
+    /// Deletes a row, if it exists.
     pub fn delete<T: Table>(&mut self, key: &T::Key) {
         self.ops.push(Op::Delete(key_of::<T>(key)));
     }
 
-    /// Deletes all rows of the range.
+    /// Deletes all rows in the range.
     pub fn delete_range(&mut self, (start, end): (Bytes, Bytes)) {
         self.ops.push(Op::DeleteRange(start, end));
     }
 
-    /// Tells those who watch what this transaction does.
+    /// Emits an event to watchers when this transaction commits.
     pub fn tell(&mut self, event: Event) {
         self.events.push(event);
     }
 
-    /// What is told and not sealed yet.
+    /// Returns the events that have been emitted but not yet encrypted.
     pub fn events(&self) -> &[Event] {
         &self.events
     }
 
-    /// Makes a write of all that is told: one row, however much it is. Nothing is told after it.
+    /// Encrypts all emitted events into a single row. No event may be emitted afterwards.
     pub fn seal_events(
         &mut self,
         barrier: &Barrier,
@@ -159,7 +160,7 @@ impl Txn {
         }
         let place = [TAG, Events::ID];
         let mut events = std::mem::take(&mut self.events);
-        // A lease may end twice in one transaction, by its time and with its token.
+        // One transaction can both expire a lease and revoke it with its token. Report it once.
         let mut ended = BTreeSet::new();
         events.retain(|event| match (&event.about, event.kind) {
             (About::Lease(id), EventKind::Expired | EventKind::Revoked) => ended.insert(id.text()),
@@ -173,12 +174,12 @@ impl Txn {
         Ok(())
     }
 
-    /// The writes so far.
+    /// Returns the writes added so far.
     pub fn ops(&self) -> &[Op] {
         &self.ops
     }
 
-    /// Bytes of the keys and values of its writes; events aren't counted.
+    /// Returns the total size of the written keys and values, excluding pending events.
     pub fn size_bytes(&self) -> usize {
         let size = |op: &Op| match op {
             Op::Put { key, value, .. } => key.len() + value.len(),
@@ -189,19 +190,19 @@ impl Txn {
         self.ops.iter().map(size).sum()
     }
 
-    /// Whether nothing is written.
+    /// Returns whether the transaction has no writes and no events.
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty() && self.events.is_empty()
     }
 
-    /// Adds the writes of another transaction behind these.
+    /// Appends the writes of another transaction.
     pub fn append(&mut self, other: Self) {
         self.ops.extend(other.ops);
         self.events.extend(other.events);
         self.tally.append(other.tally);
     }
 
-    /// The writes. Events are among them once they are [sealed](Self::seal_events).
+    /// Returns the writes. They include events only after [`seal_events`](Self::seal_events).
     pub fn into_ops(self) -> Vec<Op> {
         self.ops
     }

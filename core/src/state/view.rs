@@ -1,5 +1,5 @@
-//! Reads at one revision, and a note of everything that was read, absences included: the
-//! resolver sends a transaction back when any of it changed meanwhile. It writes nothing.
+//! Reads the state at one revision and records the read set, including absent keys. The resolver
+//! rejects a transaction if anything in its read set has changed since.
 
 use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 
@@ -11,41 +11,42 @@ use super::{
 };
 use crate::barrier::{Barrier, BarrierError};
 
-/// Why a row could not be read.
+/// An error from reading a row.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A value that the barrier doesn't open: changed, moved, or of a newer key term.
-    #[error("a record of table {table} can't be opened")]
+    /// The barrier cannot decrypt a value: it was modified, moved, or encrypted with a newer key
+    /// term.
+    #[error("failed to decrypt a record in table {table}")]
     Barrier {
-        /// The table.
+        /// The table's name.
         table: &'static str,
-        /// Why.
+        /// The barrier's error.
         #[source]
         source: BarrierError,
     },
-    /// A key or value that this build doesn't understand.
-    #[error("a record of table {table} is malformed or of a newer format")]
+    /// A key or value is malformed or in an unknown format.
+    #[error("a record in table {table} is malformed or has a newer format")]
     Malformed {
-        /// The table.
+        /// The table's name.
         table: &'static str,
     },
 }
 
-/// What was read: keys, and ranges from start (inclusive) to end (exclusive).
+/// The keys and key ranges that a view has read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reads {
-    /// The revision at which it was read.
+    /// The view's revision.
     pub revision: u64,
     /// Single keys.
     pub keys: BTreeSet<Bytes>,
-    /// Ranges.
+    /// Ranges from start (inclusive) to end (exclusive).
     pub ranges: Vec<(Bytes, Bytes)>,
 }
 
-/// Tells one view from every other one.
+/// The unique identity of a view.
 #[derive(Clone, Debug)]
 pub struct ViewMark(Arc<()>);
 
@@ -64,7 +65,7 @@ pub struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// A view of this state.
+    /// Creates a view of a pinned state.
     pub fn new(store: &'a dyn Store, barrier: &'a Barrier) -> Self {
         let reads = Reads {
             revision: store.revision(),
@@ -78,22 +79,23 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The same state, of which nothing is noted as read yet: for what no write rests on.
+    /// Returns a view of the same state with a separate, empty read set. Use it for reads that no
+    /// write depends on.
     pub fn again(&self) -> View<'a> {
         View::new(self.store, self.barrier)
     }
 
-    /// What tells it from every other view, one of the same state included.
+    /// Returns this view's identity, which differs even between views of the same state.
     pub fn mark(&self) -> &ViewMark {
         &self.mark
     }
 
-    /// The barrier that reads go through, and that writes must.
+    /// Returns the barrier, which writes must also use.
     pub fn barrier(&self) -> &'a Barrier {
         self.barrier
     }
 
-    /// The revision of the state.
+    /// Returns the revision of the state.
     pub fn revision(&self) -> u64 {
         self.store.revision()
     }
@@ -103,17 +105,17 @@ impl<'a> View<'a> {
         self.store.cluster_version()
     }
 
-    /// Everything that was read until now.
+    /// Returns a copy of the current read set.
     pub fn reads(&self) -> Reads {
         self.reads.borrow().clone()
     }
 
-    /// Everything that was read.
+    /// Consumes the view and returns its read set.
     pub fn into_reads(self) -> Reads {
         self.reads.into_inner()
     }
 
-    /// One row.
+    /// Reads one row and adds its key to the read set.
     pub fn get<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
         let raw = key_of::<T>(key);
         let stored = self.store.get(&raw)?;
@@ -124,7 +126,7 @@ impl<'a> View<'a> {
         row
     }
 
-    /// One row, which doesn't count as read: for what may be old without harm.
+    /// Reads one row without adding it to the read set. Use it where a stale value is harmless.
     pub fn glance<T: Table>(&self, key: &T::Key) -> Result<Option<Row<T>>, ReadError> {
         let raw = key_of::<T>(key);
         let stored = self.store.get(&raw)?;
@@ -133,8 +135,8 @@ impl<'a> View<'a> {
             .transpose()
     }
 
-    /// Revision that wrote a row last; `None` if there is none. Reads no value: for what is
-    /// known from memory by its revision.
+    /// Returns the revision that last wrote a row, or `None` if it does not exist, and adds the key
+    /// to the read set. The value is not read, which suits data cached by revision.
     pub fn mod_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
         let raw = key_of::<T>(key);
         let revision = self.store.mod_revision(&raw)?;
@@ -142,23 +144,24 @@ impl<'a> View<'a> {
         Ok(revision)
     }
 
-    /// The same, but it doesn't count as read: for rows whose changes another one tells of.
+    /// Like [`Self::mod_revision`], but does not add to the read set. Use it when another row in
+    /// the read set reflects the change.
     pub fn peek_revision<T: Table>(&self, key: &T::Key) -> Result<Option<u64>, ReadError> {
         Ok(self.store.mod_revision(&key_of::<T>(key))?)
     }
 
-    /// Notes a row as read without reading it: for what is known from memory.
+    /// Adds a row to the read set without reading it. Use it for data known from memory.
     pub fn note<T: Table>(&self, key: &T::Key) {
         self.reads.borrow_mut().keys.insert(key_of::<T>(key));
     }
 
-    /// The same for a storage key.
+    /// Like [`Self::depend_on`], for a raw storage key.
     pub(crate) fn note_key(&self, key: Bytes) {
         self.reads.borrow_mut().keys.insert(key);
     }
 
-    /// The first `limit` rows from `start` (inclusive) to `end` (exclusive), or fewer where they are large. If there are
-    /// more, only what was looked at counts as read.
+    /// Reads the first `limit` rows from `start` (inclusive) to `end` (exclusive), or fewer if they
+    /// are large. If the limit is reached, only the range up to the last row enters the read set.
     pub fn scan<T: Table>(
         &self,
         (start, end): (Bytes, Bytes),
@@ -173,8 +176,8 @@ impl<'a> View<'a> {
         self.rows(found)
     }
 
-    /// The key of the last row of a page, if another row follows before `end`. The length of a page doesn't tell that where
-    /// rows are large. It doesn't count as read.
+    /// Returns the key of a page's last row if another row follows before `end`. A short page does
+    /// not imply the end, because large rows shorten it. Does not add to the read set.
     pub fn last_key_if_more<T: Table<Key: Clone>>(
         &self,
         page: &[Row<T>],
@@ -189,8 +192,8 @@ impl<'a> View<'a> {
         Ok((!rest.is_empty()).then(|| last.key.clone()))
     }
 
-    /// Like [`Self::scan`], but doesn't count as read: for finding rows of which the plan
-    /// rests on each alone, and not on there being no others.
+    /// Like [`Self::scan`], but does not add to the read set. Use it when a plan depends on
+    /// individual rows, and not on the absence of others.
     pub fn peek<T: Table>(
         &self,
         (start, end): (Bytes, Bytes),
@@ -199,8 +202,8 @@ impl<'a> View<'a> {
         self.rows(self.store.scan(&start, &end, limit)?)
     }
 
-    /// The keys of the first `limit` rows from `start` (inclusive) to `end` (exclusive), each with
-    /// the bytes that it takes with its value. Doesn't count as read, and opens nothing.
+    /// Returns the keys of the first `limit` rows from `start` (inclusive) to `end` (exclusive),
+    /// each with the row's stored size in bytes. Decrypts nothing and does not add to the read set.
     pub fn peek_sizes<T: Table>(
         &self,
         (start, end): (Bytes, Bytes),
@@ -217,8 +220,8 @@ impl<'a> View<'a> {
             .collect()
     }
 
-    /// The keys of the first `limit` rows from `start` (inclusive) to `end` (exclusive), each with
-    /// the revision that created it. Doesn't count as read, and opens nothing.
+    /// Returns the keys of the first `limit` rows from `start` (inclusive) to `end` (exclusive),
+    /// each with its create revision. Decrypts nothing and does not add to the read set.
     pub fn peek_ages<T: Table>(
         &self,
         (start, end): (Bytes, Bytes),
@@ -271,7 +274,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// Reads a row of a table that isn't sealed: all that a sealed node can read.
+/// Reads a row of an unencrypted table. These are the only rows that a sealed node can read.
 pub fn read_plain<T: Table>(
     store: &dyn Store,
     key: &T::Key,
@@ -286,7 +289,7 @@ pub fn read_plain<T: Table>(
     }
 }
 
-/// The smallest key above `key`.
+/// Returns the smallest key greater than `key`.
 pub fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }

@@ -1,4 +1,5 @@
-//! The queue of credentials whose leases have ended: each stays there until its system has let it go.
+//! The revocation queue. A terminated lease's credential stays queued until the external system has
+//! revoked it.
 
 use super::connection_key;
 use crate::{
@@ -19,16 +20,16 @@ use crate::{
     },
 };
 
-/// What the other system said when it was to end a credential.
+/// The external system's result for an attempt to revoke a credential.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndResult {
-    /// It isn't there any more. The call began then.
+    /// The credential no longer exists. Holds the time at which the call started.
     Gone(UnixMillis),
-    /// It is still there, for this reason.
+    /// The credential still exists. Holds the error message.
     Refused(String),
 }
 
-/// The lease of a credential ends: it waits from now on for its own end.
+/// Queues the credential of a terminated lease for revocation.
 pub(in crate::lease) fn queue(
     txn: &mut Txn,
     key: &NameChain,
@@ -48,7 +49,7 @@ pub(in crate::lease) fn queue(
     txn.mark::<CredentialQueue>(&place(stage, at));
 }
 
-/// Puts a credential that is to be ended elsewhere in the queue.
+/// Moves a credential to another stage and due time in the queue.
 pub(super) fn put(
     view: &View<'_>,
     txn: &mut Txn,
@@ -69,10 +70,11 @@ pub(super) fn put(
     row.value.queued = Some((stage, at));
 }
 
-/// The next connection behind `after` with credentials that are to be ended, however many connections there are.
+/// Returns the next connection after `after` that has credentials to revoke. There is no limit on
+/// the number of connections.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn next_connection(
     view: &View<'_>,
     after: Option<&ConnectionKey>,
@@ -93,12 +95,14 @@ pub fn next_connection(
     }
 }
 
-/// The credentials of a connection that are to be ended now, `limit` at most; if there are none, when the next one
-/// is. The search begins with `after`, if there is one, as it takes time to pass over the many that are gone: that is the
-/// last one that the caller was given before, or the first one of those that it hasn't settled.
+/// Returns up to `limit` of a connection's credentials that are due for revocation. If none is due,
+/// returns the next due time instead.
+///
+/// The search starts at `after`, if given, because skipping many deleted rows is slow. Pass the
+/// last credential previously returned, or the first one whose result is not yet recorded.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn next_ended(
     view: &View<'_>,
     connection: &ConnectionKey,
@@ -131,10 +135,10 @@ pub fn next_ended(
     Ok((Vec::new(), next))
 }
 
-/// Takes note of what another system said to the end of these credentials.
+/// Records the results of revocation attempts, and reschedules those that need a retry.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn settle(
     context: Context<'_>,
     results: &[(QueuedCredential, EndResult)],
@@ -149,7 +153,8 @@ pub fn settle(
         };
         match result {
             EndResult::Gone(began) => match row.value.unsettled_until {
-                // The call that makes it may be on its way.
+                // The call that creates the credential may still take effect, so revoke again
+                // later.
                 Some(until) if *began < until => {
                     put(view, &mut txn, &mut row, (Stage::Revoked, until));
                     txn.update(barrier, &row, random)?;
@@ -185,7 +190,7 @@ fn shortened(problem: &str) -> String {
     problem.get(..end).unwrap_or_default().to_owned()
 }
 
-/// Nothing is left of a credential.
+/// Deletes all records of a credential.
 pub(super) fn forget(view: &View<'_>, txn: &mut Txn, row: &Row<Credentials>) {
     txn.delete::<Credentials>(&row.key);
     if let Some((stage, at)) = row.value.queued {
@@ -199,16 +204,17 @@ pub(super) fn forget(view: &View<'_>, txn: &mut Txn, row: &Row<Credentials>) {
     txn.tally.credential_gone(&row.key, row.create_revision);
 }
 
-/// Whether a mount or one of its connections has made credentials that are still there.
+/// Returns whether any credential issued by the mount still exists.
 pub(crate) fn has_any(view: &View<'_>, mount: &MountId) -> Result<bool, ReadError> {
     let range = CredentialQueue::of_mount(mount);
     Ok(!view.scan::<CredentialQueue>(range, 1)?.is_empty())
 }
 
-/// The same for a connection: it is needed to end them.
+/// Returns whether any credential issued through the connection still exists. If so, the connection
+/// is needed to revoke it.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn is_needed(view: &View<'_>, mount: MountId, connection: &str) -> Result<bool, ReadError> {
     let connection = connection_key(view, mount, connection);
     let range = CredentialQueue::of_connection(&connection);

@@ -1,4 +1,4 @@
-//! How a credential comes onto its lease: between the two commits another system makes it.
+//! The two commits that issue a credential. The external system creates it between them.
 
 use std::collections::BTreeMap;
 
@@ -23,28 +23,29 @@ use crate::{
     types::{Path, Secret, Ttl, TtlRequest, UnixMillis, limits::CREDENTIAL_ISSUE_MS_MAX},
 };
 
-/// What is to be made in another system.
+/// Parameters of a credential to create in an external system.
 pub struct NewCredential<'a> {
-    /// Under which path its lease lies.
+    /// The path of the lease.
     pub path: Path,
-    /// The mount that makes it.
+    /// The mount that issues the credential.
     pub mount: &'a MountRecord,
-    /// The connection of the mount.
+    /// The name of the mount's connection to use.
     pub connection: &'a str,
-    /// What its backend needs to renew and to end it.
+    /// Data that the backend needs to renew and revoke the credential.
     pub data: Secret<Vec<u8>>,
-    /// How long it lives; the default is that of the mount.
+    /// The requested TTL. Defaults to the mount's default TTL.
     pub ttl: TtlRequest,
-    /// How long it may live at most, if the mount allows that much.
+    /// The max TTL, further capped by the mount's.
     pub max_ttl: Option<Ttl>,
-    /// Whether it can be renewed.
+    /// Whether the lease can be renewed.
     pub renewable: bool,
 }
 
-/// Puts a credential on lease before it is made. It is shown to nobody until it is [confirmed](confirm).
+/// Grants the lease before the credential is created. The lease is hidden until it is
+/// [confirmed](confirm).
 ///
 /// # Errors
-/// The caller's token is at its last use, or a quota has no room.
+/// Fails if the caller's token is on its last use, or a quota is exceeded.
 pub fn issue(
     context: Context<'_>,
     caller: &Caller,
@@ -92,11 +93,11 @@ pub fn issue(
     Ok(plan)
 }
 
-/// Puts on lease what ends in another system by itself after `ttl`. Such a lease can't be renewed, and whoever ends it
-/// early takes nothing away there.
+/// Grants a lease on a credential that the external system expires by itself after `ttl`. The lease
+/// is not renewable, and revoking it has no effect on the credential.
 ///
 /// # Errors
-/// The caller's token is at its last use, or a quota has no room.
+/// Fails if the caller's token is on its last use, or a quota is exceeded.
 pub fn lend_until_its_end(
     context: Context<'_>,
     caller: &Caller,
@@ -115,14 +116,14 @@ pub fn lend_until_its_end(
     lend(context, caller, lease, random)
 }
 
-/// The lifetimes of what a mount hands out, with a longest one of its own.
+/// Returns the mount's default and max TTLs, capped at `max`.
 fn bounds(mount: &MountRecord, system: &TtlConfig, max: Option<Ttl>) -> TtlConfig {
     let bounds = mount.bounds(system);
     let max = max.map_or(bounds.max_ttl(), |max| max.min(bounds.max_ttl()));
     TtlConfig::new(bounds.default_ttl().min(max), max).unwrap_or(bounds)
 }
 
-/// The longest life of a lease on a credential, by what holds for its mount now.
+/// Returns the max TTL of a credential's lease under the mount's current settings.
 pub(in crate::lease) fn max_ttl(
     context: Context<'_>,
     credential: &LeasedCredential,
@@ -136,11 +137,12 @@ pub(in crate::lease) fn max_ttl(
     Ok(credential.max_ttl.map_or(max, |own| own.min(max)))
 }
 
-/// The credential is there: its lease gets its life, from now on, if it may still have one. `false`: its owner is
-/// gone, or it was ended meanwhile, and the same transaction ends it.
+/// Confirms that the credential was created, and extends its lease to the full TTL from now.
+/// Responds with `false` if the lease or its owner has terminated in the meantime; the transaction
+/// then queues the credential for revocation.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn confirm(
     context: Context<'_>,
     key: &NameChain,
@@ -186,21 +188,21 @@ pub fn confirm(
     })
 }
 
-/// What is known of a credential that was to be made.
+/// What is known about the external call that creates a credential.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Made {
-    /// There is none, though another one may have its name.
+    /// The credential was not created, although an unrelated one may have the same name.
     No,
-    /// The call that makes it broke off, and may still take effect.
+    /// The call was interrupted and may still take effect.
     Maybe,
-    /// That call has ended: it may be there, and won't come any more.
+    /// The call has finished. The credential may exist, but cannot appear later.
     Yes,
 }
 
-/// Ends the lease of a credential that nobody will be given.
+/// Revokes the lease of a credential that will not be returned to the caller.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn abandon(
     context: Context<'_>,
     key: &NameChain,
@@ -221,7 +223,8 @@ pub fn abandon(
         Made::No => forget(view, &mut txn, &row),
         Made::Yes => {
             row.value.unsettled_until = None;
-            // An attempt to end it may have come too early, and wait.
+            // An earlier revocation attempt may be waiting for the call to finish, so make it due
+            // now.
             put(view, &mut txn, &mut row, (Stage::Revoked, context.now));
             txn.update(barrier, &row, random)?;
         }

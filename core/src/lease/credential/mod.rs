@@ -1,7 +1,11 @@
-//! Credentials in other systems. Each is made between two commits: the first one puts it on a lease that ends by
-//! itself soon, with all that it takes to end the credential; the second one gives that lease its life, if its owner
-//! still has one. So whatever breaks off in between ends like any other lease. The end of a lease puts its
-//! credential into a queue, where it stays until the other system has let it go. Nothing here calls that system.
+//! Leases on credentials in external systems.
+//!
+//! A credential is created between two commits. The first grants a short lease that holds
+//! everything needed to revoke the credential. The second extends the lease to its full TTL if the
+//! owner is still valid. An interrupted request therefore just leaves a lease that expires.
+//!
+//! When a lease terminates, its credential is queued until the external system confirms the
+//! revocation. Nothing here calls that system.
 
 mod ending;
 mod making;
@@ -20,7 +24,7 @@ use crate::{
     types::MountId,
 };
 
-/// The connection of this name.
+/// Returns the key of a mount's named connection.
 pub fn connection_key(view: &View<'_>, mount: MountId, name: &str) -> ConnectionKey {
     let name = view.barrier().name_hash(&NameHash::of_mount(&mount), name);
     ConnectionKey { mount, name }

@@ -1,4 +1,5 @@
-//! Somebody waits until credentials are gone: what is left of them, what is tried at once, and what is let go of.
+//! Support for callers that wait for credentials to be revoked: checking progress, retrying
+//! immediately, and forced revocation.
 
 use super::{
     connection_key,
@@ -16,12 +17,12 @@ use crate::{
     types::{MountId, UnixMillis, limits::PAGE_ROWS_MAX},
 };
 
-/// The end of a credential, as far as it has come.
+/// The status of revocations that have not completed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pending {
-    /// Where they exist that are to be ended.
+    /// Connections that still have credentials to revoke.
     pub connections: Vec<ConnectionKey>,
-    /// The last refusal of another system, and when that was.
+    /// The most recent error from an external system, and its time.
     pub refused: Option<(String, UnixMillis)>,
 }
 
@@ -41,26 +42,27 @@ impl Pending {
     }
 }
 
-/// Whose end is waited for.
+/// The revocation that a caller waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EndOf {
-    /// Credentials whose leases lie under a prefix and have ended: those of one token, or all.
+    /// Credentials of terminated leases under a prefix, optionally limited to one token.
     Prefix(NameChain, Option<TokenHash>),
-    /// A mount, with all credentials that it has made.
+    /// A mount and all credentials that it issued.
     Mount(MountId),
 }
 
-/// Whether leases under a path have made credentials that are still there.
+/// Returns whether any credential with a lease under the prefix still exists.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn are_under(view: &View<'_>, prefix: &NameChain) -> Result<bool, ReadError> {
     let range = range_of::<Credentials>(prefix.as_bytes());
     Ok(!view.peek_ages::<Credentials>(range, 1)?.is_empty())
 }
 
-/// Whether a commit has ended the lease of a credential: it was removed, or lies under a revoked prefix. A revocation
-/// waits only for such leases. Running out of time doesn't count: a renewal may still commit.
+/// Returns whether a commit has terminated a credential's lease, by deleting it or revoking its
+/// prefix. A revocation waits only for such leases. Passing the expiry time does not count, because
+/// a renewal may still commit.
 fn end_is_committed(
     context: Context<'_>,
     key: &NameChain,
@@ -70,10 +72,11 @@ fn end_is_committed(
     Ok(lease.is_none() || context.revocations.kill_lease(key, created))
 }
 
-/// What is left of an end that somebody waits for; `None`: nothing. It looks no further than it has to.
+/// Returns the status of a revocation, or `None` if it is complete. The scan stops at the first
+/// page with pending credentials.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn pending(context: Context<'_>, end: &EndOf) -> Result<Option<Pending>, ReadError> {
     let view = context.view;
     let mut found = Pending::default();
@@ -118,10 +121,10 @@ pub fn pending(context: Context<'_>, end: &EndOf) -> Result<Option<Pending>, Rea
     }
 }
 
-/// Puts credentials whose end was refused before at the front of the queue, as far as somebody waits for it.
+/// Makes the target's previously failed revocations due now, at the front of the queue.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn hurry(
     context: Context<'_>,
     end: &EndOf,
@@ -154,12 +157,12 @@ pub fn hurry(
     Ok(txn)
 }
 
-/// Lets go of credentials under a prefix whose leases have ended, `limit` at most, whatever the other system says:
-/// nobody will end them there. One that is being made stays: its user may still come, and has to be ended then. The
-/// transaction is empty when there are none.
+/// Deletes the records of up to `limit` credentials of terminated leases under a prefix, without
+/// revoking them in the external system. A credential that is still being created is skipped,
+/// because it may yet appear and must then be revoked. The transaction is empty if none remain.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn let_go(context: Context<'_>, prefix: &NameChain, limit: usize) -> Result<Txn, LeaseError> {
     let (view, mut txn) = (context.view, Txn::default());
     let (mut start, end) = range_of::<Credentials>(prefix.as_bytes());

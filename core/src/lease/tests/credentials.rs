@@ -1,4 +1,5 @@
-//! Credentials in other systems: when each is to be ended there, and until when it is seen.
+//! Tests of external credentials: when each is queued for revocation, and how long it stays
+//! visible.
 
 use super::*;
 use crate::{
@@ -43,7 +44,7 @@ impl TestCluster {
         (world, root, mount)
     }
 
-    /// Puts a credential on lease; it isn't there yet.
+    /// Grants the lease for a credential that has not been created yet.
     fn issue(&mut self, caller: &TokenId, mount: &MountRecord) -> LeaseId {
         let issued = self.commit(|context, random| {
             let caller = identify(context, caller)?;
@@ -85,7 +86,7 @@ impl TestCluster {
         id
     }
 
-    /// What is to be ended now, and in which stage.
+    /// Returns the credentials that are due for revocation.
     fn ended(&self) -> Vec<QueuedCredential> {
         let found = self.read(|context| {
             let view = context.view;
@@ -136,7 +137,7 @@ fn a_credential_has_a_life_once_it_is_there() {
     assert!(world.confirm(&id));
     let found = world.lookup_lease(&root, &id).unwrap();
     assert_eq!(found.ttl, Some(ttl("10m")));
-    // The longest life is the smaller of two, and counts from the beginning.
+    // The max TTL is the smaller of the credential's and the mount's, and counts from creation.
     let renewed = world
         .renew_lease(&root, &id, TtlRequest::from(ttl("1h")))
         .unwrap();
@@ -153,7 +154,7 @@ fn what_nobody_confirms_ends_by_itself() {
     world.expire_all();
     assert_eq!(world.credential_rows(), (0, 1, 1));
     assert_eq!(world.ended()[0].stage, Stage::Expired);
-    // It comes too late.
+    // The confirmation arrives too late.
     assert!(!world.confirm(&id));
     let now = world.now;
     world.end_all(&EndResult::Gone(now));
@@ -164,9 +165,8 @@ fn what_nobody_confirms_ends_by_itself() {
     assert_eq!(world.credential_rows(), (0, 0, 0));
 }
 
-/// The call that makes a credential may take effect after the one that ends it.
-///
-/// Planted bug: the first success counts. Caught: nothing was left to end.
+/// The call that creates a credential can take effect after the call that revokes it, so one
+/// successful revocation is not enough.
 #[test]
 fn a_credential_that_may_still_come_is_ended_once_more() {
     let (mut world, root, mount) = TestCluster::with_database(3);
@@ -179,11 +179,12 @@ fn a_credential_that_may_still_come_is_ended_once_more() {
         (world.credential_rows(), world.ended().len()),
         ((0, 1, 1), 0)
     );
-    // It did come, and its caller hears that it was ended.
+    // The credential was created after all, and the confirmation reports that its lease is gone.
     assert!(!world.confirm(&id));
     world.end_all(&EndResult::Gone(now));
     assert_eq!(world.credential_rows().1, 0);
-    // One that was refused is forgotten at once: another one may have its name.
+    // If creation was rejected, the record is deleted at once: an unrelated credential may have
+    // that name.
     let id = world.issue(&root, &mount);
     let key = world.barrier.name_chain(id.segments());
     world.rule(|context, random| credential::abandon(context, &key, Made::No, random));
@@ -212,7 +213,7 @@ fn what_another_system_does_not_end_stays_visible() {
     let page = world.permitted(&root, &None, |permit| irrevocable(permit, None, 10));
     assert_eq!((page.leases.len(), page.next), (1, None));
     assert_eq!(page.leases[0].problem, "it has tables");
-    // Whoever waits for it puts it first.
+    // A waiting caller moves the credential to the front of the queue.
     world.end_all(&refused);
     assert!(world.ended().is_empty());
     let prefix = world.barrier.name_chain(path("db").segments());
@@ -234,9 +235,8 @@ fn what_another_system_does_not_end_stays_visible() {
     assert_eq!(reason(world.lookup_lease(&root, &id)), "LEASE_NOT_FOUND");
 }
 
-/// Expiry and clean-up may be far behind, and after a restore expiry is held: the credential works all that time.
-///
-/// Planted bug: only what is queued, or lies under a revoked prefix, is shown. Caught: the list was empty.
+/// Expiration and cleanup can lag, and expiration is held after a restore. The credential works all
+/// that time, so it must stay visible and revocable.
 #[test]
 fn a_credential_is_seen_and_revoked_before_its_lease_is_cleared_away() {
     for expires in [true, false] {
@@ -264,7 +264,7 @@ fn a_credential_is_seen_and_revoked_before_its_lease_is_cleared_away() {
     }
 }
 
-/// An old snapshot is full of tokens that have expired, and their credentials may still work.
+/// An old snapshot contains many expired tokens whose credentials may still work.
 #[test]
 fn an_expired_token_can_be_revoked_while_expiration_is_held() {
     for by_accessor in [true, false] {
@@ -306,7 +306,7 @@ fn who_waits_for_an_end_looks_at_what_it_ends() {
     assert!(
         pending(&world, None) && pending(&world, Some(&other)) && !pending(&world, Some(&root))
     );
-    // One that is being made may still come.
+    // A credential whose creation was interrupted may still appear, so forced revocation skips it.
     let now = world.now;
     world.end_all(&EndResult::Gone(now));
     let id = world.issue(&root, &mount);
@@ -349,7 +349,7 @@ fn a_mount_goes_with_its_last_credential() {
     assert!(mounts(&world)[0].closing);
     let routed = world.read(|context| mount::route(context, &path("db/creds/app")).map(drop));
     assert_eq!(routed.unwrap_err().reason(), "MOUNT_NOT_FOUND");
-    // Its leases end with it, and are cleared away.
+    // Unmounting revokes the mount's leases, and cleanup deletes them.
     assert_eq!(world.lookup_lease(&root, &id).unwrap().ttl, Some(Ttl::ZERO));
     let prefix = world.barrier.name_chain(path("db").segments());
     world.clean_up_prefix(&prefix, 10);

@@ -1,6 +1,6 @@
-//! A random walk compared with the simplest model there is: tokens that know their parent,
-//! leases that know their token and their path as text. After every step each lease must
-//! live exactly if the model's does, and in the end nothing must be stored of the dead.
+//! Checks random operations against a naive model, in which tokens store their parent and leases
+//! store their token and path. After every step, a lease must be valid exactly if it is in the
+//! model. At the end, no record of a terminated lease may remain.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ enum Step {
         path: usize,
         minutes: u64,
     },
-    /// By its owner, by root, or by somebody.
+    /// Renews as the owner, root or an arbitrary token.
     Renew {
         lease: usize,
         by: usize,
@@ -131,7 +131,7 @@ impl Model {
         !lease.revoked && self.world.now < lease.ends && self.token_lives(lease.owner)
     }
 
-    /// What `by` gets when it handles this lease.
+    /// Returns the expected result code when token `by` operates on this lease.
     fn expected(&self, lease: usize, by: usize) -> &'static str {
         let handles = by == 0 || by == self.leases[lease].owner;
         match (self.token_lives(by), handles && self.lives(lease)) {
@@ -225,7 +225,7 @@ impl Model {
         }
     }
 
-    /// A lease, and who handles it: often its owner or root.
+    /// Picks a lease and a caller, which is usually its owner or root.
     fn pick(&self, lease: usize, by: usize) -> Option<(usize, usize)> {
         let lease = lease.checked_rem(self.leases.len())?;
         let by = match by % 4 {
@@ -239,7 +239,7 @@ impl Model {
     fn create_token(&mut self, parent: usize, ttl: Option<u64>) {
         let parent = parent % self.tokens.len();
         let request = CreateRequest {
-            // Not root: they handle their own leases alone.
+            // Non-root tokens can manage only their own leases.
             policies: crate::token::tests::policies(&["default"]),
             ttl: ttl.map_or(TtlRequest::Default, |count| {
                 TtlRequest::from(minutes(count))
@@ -311,7 +311,7 @@ impl Model {
         }
     }
 
-    /// What is listed and counted, for everyone and under every prefix.
+    /// Checks lists and counts for every token and every prefix.
     fn check_lists(&self) {
         for (by, token) in self.tokens.iter().enumerate() {
             if !self.token_lives(by) {
@@ -350,9 +350,8 @@ impl Model {
         self.check_events();
     }
 
-    /// Each grant is told once, and each end once, however it came and whoever cleared it away.
-    ///
-    /// It found a lease whose end was told twice: it was due in the same step as its token.
+    /// Checks that each grant and each termination is emitted exactly once, whatever its cause.
+    /// This includes a lease that expires in the same step as its token.
     fn check_events(&self) {
         let mut told: BTreeMap<String, [usize; 2]> = BTreeMap::new();
         for row in self.world.rows::<Events>() {
@@ -378,7 +377,7 @@ impl Model {
 proptest! {
     #![proptest_config(cases(100))]
 
-    /// I5, I7: a lease lives exactly as long as it was promised, and nothing is left of it.
+    /// I5, I7: a lease is valid for exactly as long as promised, and leaves no records behind.
     #[test]
     fn leases_live_exactly_as_the_model_says(
         seed: u64,
@@ -391,7 +390,7 @@ proptest! {
         }
         model.check_lists();
         model.check_settled();
-        // When all time has passed, nothing is left.
+        // Once everything has expired, no lease rows remain.
         model.world.wait("200000h");
         model.check_settled();
         prop_assert_eq!(model.world.lease_rows(), (0, 0));

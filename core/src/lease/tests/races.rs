@@ -1,5 +1,5 @@
-//! Two requests planned on the same state: whenever one must not ignore the other, the
-//! resolver has to see it in what was read and written.
+//! Plans two requests on the same state, and checks that their read and write sets conflict
+//! whenever one must observe the other.
 
 use super::*;
 use crate::{
@@ -51,12 +51,12 @@ fn a_grant_and_the_revocation_of_its_token_or_an_ancestor_collide() {
         let (grant_reads, grant) = plan_grant(&mut world, &owner, "a");
         let (revoke_reads, revoke) = plan_revoke_token(&mut world, &root, revoked);
         assert!(conflict(&grant_reads, revoke));
-        // A token without leases is deleted outright: a grant in between must be seen.
+        // A token without leases is deleted directly, so its revocation must conflict with a grant.
         if revoked == &owner {
             assert!(conflict(&revoke_reads, grant));
         }
     }
-    // With a lease it gets a tombstone, which is noted as well.
+    // A token with a lease gets a tombstone, whose key is also in the grant's read set.
     world.granted(&owner, "a");
     let (grant_reads, _) = plan_grant(&mut world, &owner, "a");
     let (_, revoke) = plan_revoke_token(&mut world, &root, &owner);
@@ -67,7 +67,7 @@ fn a_grant_and_the_revocation_of_its_token_or_an_ancestor_collide() {
 fn a_grant_or_renewal_and_the_revocation_of_a_prefix_collide() {
     let (mut world, root) = TestCluster::with_root(2);
     let owner = world.child(&root, "app");
-    // Nothing lies under it yet: the revocation rests on that.
+    // The revocation depends on the prefix being empty.
     let (_, grant) = plan_grant(&mut world, &owner, "a/b");
     let (prefix_reads, _) = plan_prefix(&mut world, &root, "a");
     assert!(conflict(&prefix_reads, grant));
@@ -76,14 +76,15 @@ fn a_grant_or_renewal_and_the_revocation_of_a_prefix_collide() {
         let (grant_reads, grant) = plan_grant(&mut world, &owner, "a/b/c");
         let (renew_reads, _) = plan_renew(&mut world, &owner, &id);
         let (prefix_reads, _) = plan_prefix(&mut world, caller, "a");
-        // Root's tombstone kills the new lease as well; the owner deletes what it has seen.
+        // Root's tombstone also revokes the new lease. The owner deletes only the leases it has
+        // read.
         assert!(caller == &root || conflict(&prefix_reads, grant));
         let (_, revoke) = plan_prefix(&mut world, caller, "a");
         assert!(conflict(&renew_reads, revoke));
         let (_, revoke) = plan_prefix(&mut world, &root, "a");
         assert!(conflict(&grant_reads, revoke));
     }
-    // Another place is left alone, and two grants side by side, too.
+    // Two grants do not conflict, and neither does a revocation of another prefix.
     let (other_reads, other) = plan_grant(&mut world, &owner, "b");
     let (grant_reads, _) = plan_grant(&mut world, &owner, "a/b");
     assert!(!conflict(&grant_reads, other));
@@ -111,7 +112,7 @@ fn clean_up_never_takes_a_newer_tombstone_with_it() {
     let id = world.granted(&root, "a");
     world.revoke_leases(&root, "a").unwrap();
     let prefix = world.barrier.name_chain(path("a").segments());
-    // The pass is done but for the tombstone, when the prefix is used and revoked again.
+    // Only the tombstone is left to delete when the prefix is used and revoked again.
     world.clean_up_prefix(&prefix, 2);
     assert_eq!(reason(world.lookup_lease(&root, &id)), "LEASE_NOT_FOUND");
     assert_eq!(
@@ -141,7 +142,7 @@ fn a_row_that_is_written_meanwhile_sends_a_trim_back() {
     assert!(!trim.is_empty());
     let (_, grant) = plan_grant(&mut world, &root, "a");
     assert!(conflict(&reads, grant));
-    // What is there is never trimmed away, nor what lies behind it.
+    // A trim never deletes an existing row or any row after it.
     world.granted(&root, "a");
     world.granted(&root, "b");
     let (_, trim) = plan_trim(&mut world);

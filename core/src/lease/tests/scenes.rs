@@ -1,4 +1,4 @@
-//! One point each.
+//! Lease scenarios, each testing one behaviour.
 
 use super::*;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     types::{Expiry, limits::LEASE_PAYLOAD_BYTES_MAX},
 };
 
-/// Root, and two tokens below it.
+/// Returns a cluster, its root token and two child tokens.
 fn three() -> (TestCluster, TokenId, TokenId, TokenId) {
     let (mut world, root) = TestCluster::with_root(1);
     let ann = world.child(&root, "ann");
@@ -29,7 +29,7 @@ fn a_lease_is_shown_to_its_owner_alone_and_without_payload_to_root() {
     assert!(info.renewable && info.last_renewal.is_none());
     assert!(world.lookup_lease(&root, &id).unwrap().payload.is_none());
     let made_up = LeaseId::of(path("db/prod"), &"a".repeat(24)).unwrap();
-    // A foreign one, an unknown one: the same answer to everything.
+    // Another token's lease and an unknown lease produce the same error in every operation.
     for id in [&id, &made_up] {
         assert_eq!(reason(world.lookup_lease(&bob, id)), "LEASE_NOT_FOUND");
         assert_eq!(
@@ -67,10 +67,10 @@ fn lifetimes_are_capped_and_renewal_counts_from_now() {
         (renewed.info.ttl, renewed.warnings.len()),
         (Some(ttl("9h30m")), 1)
     );
-    // It may be shortened, and then ends by that.
+    // A renewal can also shorten the lease.
     let renewed = world.renew_lease(&ann, &id, of("5s")).unwrap();
     assert_eq!(renewed.info.ttl, Some(ttl("5s")));
-    // Whoever asks for nothing asks for the same again.
+    // A renewal without an increment reuses the previous one.
     let renewed = world.renew_lease(&ann, &id, TtlRequest::Default).unwrap();
     assert_eq!(renewed.info.ttl, Some(ttl("5s")));
     world.wait("5s");
@@ -166,7 +166,7 @@ fn a_chosen_id_that_comes_again_does_not_inherit() {
     let first = chosen(&mut world);
     let old = world.granted(&first, "a");
     world.revoke_orphan(&root, Target::Id(first)).unwrap();
-    // The old lease's rows are still there.
+    // The old lease's rows have not been cleaned up yet.
     let second = chosen(&mut world);
     assert_eq!(world.lease_rows(), (1, 1));
     assert_eq!(reason(world.lookup_lease(&second, &old)), "LEASE_NOT_FOUND");
@@ -194,7 +194,7 @@ fn a_prefix_is_whole_segments_and_later_grants_live() {
     assert_eq!(world.leases_of(&bob, "a", 1), [later.text()]);
     assert_eq!(world.lease_rows(), (3, 3));
     assert_eq!(world.revocations.prefixes().count(), 0);
-    // Nothing under it: nothing is written.
+    // Revoking an empty prefix writes no tombstone.
     world.revoke_leases(&root, "nothing/here").unwrap();
     assert_eq!(world.revocations.prefixes().count(), 0);
 }
@@ -279,7 +279,7 @@ fn an_old_row_of_the_time_index_never_ends_a_renewed_lease() {
     assert_eq!(world.lease_rows(), (0, 0));
 }
 
-/// What policies grant is about the caller's own leases, with sudo about everybody's.
+/// A policy grants access only to the caller's own leases, unless it includes `sudo`.
 #[test]
 fn sudo_is_about_everybodys_leases() {
     let (mut world, root) = TestCluster::with_root(31);
@@ -288,7 +288,7 @@ fn sudo_is_about_everybodys_leases() {
     let policy = |extra: &str| {
         format!(r#"path "sys/leases/*" {{ capabilities = ["update", "list"{extra}] }}"#)
     };
-    // The same path in two policies of a token adds up.
+    // Capabilities on the same path in two of a token's policies are merged.
     world.write_policy("operator", &policy(""));
     assert_eq!(
         reason(world.lookup_lease(&operator, &id)),
@@ -302,8 +302,8 @@ fn sudo_is_about_everybodys_leases() {
     assert_eq!(reason(world.lookup_lease(&owner, &id)), "LEASE_NOT_FOUND");
 }
 
-/// Whoever has `read` on the payload reads it, is listed it and watches it; nobody else, and nothing
-/// of a lease that has ended.
+/// Only a token with `read` on the payload path can read, list and watch another token's lease
+/// payload, and only while the lease is valid.
 #[test]
 fn what_is_on_a_lease_reaches_who_may_read_it() {
     let (mut world, root) = TestCluster::with_root(21);
@@ -324,7 +324,7 @@ fn what_is_on_a_lease_reaches_who_may_read_it() {
     assert_eq!(shown.owner_accessor, None);
     assert_eq!(reason(read(&world, &bob, &other)), "PERMISSION_DENIED");
     assert_eq!(reason(read(&world, &ann, &good)), "PERMISSION_DENIED");
-    // It may do nothing else with it.
+    // The reader gains no other access to the lease.
     assert_eq!(reason(world.lookup_lease(&bob, &good)), "PERMISSION_DENIED");
 
     let readable = world.permitted(&bob, &None, |permit| {

@@ -1,4 +1,4 @@
-//! Watches that name tokens.
+//! Tests of watches on behalf of named tokens.
 
 use super::*;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     token::{CreateRequest, Target, TokenType},
 };
 
-/// What such a watch shows of all events since a revision, and what it says of its tokens.
+/// Returns the events that the watch delivers after a revision, and its token notices.
 fn told(
     world: &TestCluster,
     watched: &mut WatchedTokens,
@@ -28,12 +28,9 @@ fn told(
     (shown, watched.notices())
 }
 
-/// Each token by its own policies and its own leases, whatever right it has to others'. An end is said
-/// once, and nothing is shown for the token any more, though it happened before. A policy that was wrong for a
-/// while silences nothing for ever.
-///
-/// Planted bugs: tokens whose parent ends aren't looked at; events are shown for tokens that have ended.
-/// Both caught.
+/// Each token is authorized by its own policies and receives only its own leases' events, even with
+/// `sudo`. A token's termination is reported once, and after that not even its earlier events are
+/// delivered. Delivery resumes when a temporarily wrong policy is corrected.
 #[test]
 fn a_watch_of_named_tokens_shows_each_its_own_until_it_ends() {
     use TokenNotice::{Denied, Ended};
@@ -77,11 +74,11 @@ fn a_watch_of_named_tokens_shows_each_its_own_until_it_ends() {
         told(&world, &mut named, now),
         (Vec::new(), vec![(4, Ended)])
     );
-    // All of it is judged by what holds now.
+    // Past events are filtered by the current state.
     let shown = vec!["Revoked one".to_owned()];
     assert_eq!(told(&world, &mut named, start), (shown, Vec::new()));
 
-    // Nobody tells of a policy that is changed: it is found out in turn.
+    // A policy change emits no event. The round-robin check detects it.
     world.write_policy("watcher", "");
     let in_turn = |named: &mut WatchedTokens, world: &TestCluster| {
         let mut notices = Vec::new();
@@ -120,7 +117,7 @@ fn a_watch_of_named_tokens_shows_each_its_own_until_it_ends() {
     assert_eq!(in_turn(&mut named, &world), []);
 }
 
-/// A batch token names its parent alone, and ends with what that depends on.
+/// A batch token records only its parent, but is also revoked with that parent's ancestors.
 #[test]
 fn the_end_of_a_batch_token_by_its_grandparent_is_told_at_once() {
     let (mut world, root) = TestCluster::with_root(7);
@@ -148,10 +145,8 @@ fn the_end_of_a_batch_token_by_its_grandparent_is_told_at_once() {
     assert_eq!(told(&world, &mut named, start), (Vec::new(), ended));
 }
 
-/// `default` lets a token watch its own leases, and takes no right to others' from who has it by a rule for
-/// all below `sys/leases`; what is denied there stays denied.
-///
-/// Planted bug: a rule for `sys/leases/watch/*` in `default`. Caught: the operator saw its own leases alone.
+/// The `default` policy lets a token watch its own leases. It does not override a `sys/leases/*`
+/// rule that grants access to other tokens' leases, nor an explicit deny.
 #[test]
 fn the_default_policy_grants_a_watch_of_ones_own_leases() {
     let (mut world, root) = TestCluster::with_root(8);
@@ -180,6 +175,6 @@ fn the_default_policy_grants_a_watch_of_ones_own_leases() {
     assert_eq!(sudo(&mut world, "none"), Some(false));
     assert_eq!(sudo(&mut world, "operator"), Some(true));
     assert_eq!(sudo(&mut world, "denied"), None);
-    // Sudo without the operation is none.
+    // `sudo` has no effect on a rule that does not also allow the operation.
     assert_eq!(sudo(&mut world, "sudo"), Some(false));
 }

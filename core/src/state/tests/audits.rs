@@ -1,8 +1,7 @@
-//! The table of headers that audits show: its round trip, and bytes that never change.
+//! Round-trip and encoding stability tests for the audited headers table.
 
 use super::*;
 
-/// Planted bug: another number of a field. Caught.
 #[test]
 fn the_headers_of_audits_keep_their_bytes() {
     let headers = [("x-a".to_owned(), true), ("x-b".to_owned(), false)].into();

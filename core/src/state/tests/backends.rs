@@ -1,4 +1,4 @@
-//! The table of backends: its round trip, and bytes that never change.
+//! Round-trip and encoding stability tests for the backend table.
 
 use super::*;
 use crate::types::MountId;

@@ -1,4 +1,4 @@
-//! Credentials in other systems, and their queue.
+//! Tests of the external credential table and the revocation queue.
 
 use super::*;
 
@@ -46,7 +46,7 @@ proptest! {
         prop_assert_eq!(LeasedCredential::of(&leased.to_proto()), Some(leased));
     }
 
-    /// Those of one connection lie together, what somebody revoked first, then by time.
+    /// Rows sort by connection, then with revoked before expired, then by due time.
     #[test]
     fn the_queue_is_in_order(
         one: [u8; 16], other: [u8; 16],

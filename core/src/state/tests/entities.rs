@@ -1,4 +1,4 @@
-//! The tables of entities: round trips, bytes that never change, corrupt records.
+//! Tests of the entity tables: round trips, encoding stability and corrupt records.
 
 use super::*;
 use crate::types::AliasId;
@@ -61,7 +61,7 @@ fn the_bytes_of_entities_are_frozen() {
     assert_eq!(hex::encode(&*value), format!("08011210{}", "01".repeat(16)));
 }
 
-/// Whatever wrote it there, no entity makes its tokens root.
+/// An entity must never grant `root` to its tokens, however the record was written.
 #[test]
 fn an_entity_with_root_is_corrupt() {
     let root = EntityRecord {

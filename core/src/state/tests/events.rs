@@ -1,5 +1,5 @@
-//! Events: their round trip under a key that the commit makes, their frozen bytes, and what must
-//! not pass.
+//! Tests of the event tables: round trips under a key assigned at commit, encoding stability and
+//! invalid records.
 
 use super::*;
 
@@ -39,7 +39,7 @@ fn all_kinds() -> Vec<Event> {
     ]
 }
 
-/// Commits these events as one transaction, after `before` others.
+/// Commits the events in one transaction, after `before` empty transactions.
 fn told(events: &[Event], before: u64) -> (MemoryStore, Barrier) {
     let (mut store, barrier) = (MemoryStore::default(), barrier());
     for _ in 0..before {
@@ -80,7 +80,7 @@ fn a_transaction_has_one_row_under_its_own_revision() {
     }
 }
 
-/// The value is sealed for the table, so the row itself must say its revision.
+/// The ciphertext is bound only to the table, so the row's revision must match its key.
 #[test]
 fn a_row_under_another_revision_is_refused() {
     let (mut store, barrier) = told(&all_kinds(), 0);
@@ -122,7 +122,7 @@ fn the_bytes_of_events_are_frozen() {
     );
     assert_eq!(hex::encode(Events::encode(&all_kinds())), FROZEN);
     assert!(Events::decode(&[0xff; 9]).is_none());
-    // Another format, an event about nothing, one of an unknown kind.
+    // An unknown format, an event without a subject, and an event of an unknown kind.
     for bytes in ["0802", "08011200", "0801120408091007"] {
         assert!(
             Events::decode(&hex::decode(bytes).unwrap()).is_none(),

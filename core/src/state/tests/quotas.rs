@@ -1,4 +1,4 @@
-//! The tables of quotas: round trips, frozen bytes, corrupt records.
+//! Tests of the quota tables: round trips, encoding stability and corrupt records.
 
 use bytes::Bytes;
 
@@ -60,7 +60,7 @@ fn quotas_are_read_back_as_they_were_written() {
     }
 }
 
-/// What is on disk must be read by every later version: these bytes never change.
+/// Every later version must be able to read stored data, so these bytes must never change.
 #[test]
 fn the_bytes_of_quotas_are_frozen() {
     let hexed = |bytes: zeroize::Zeroizing<Vec<u8>>| hex::encode(&*bytes);
@@ -90,7 +90,7 @@ fn the_bytes_of_quotas_are_frozen() {
     assert_eq!(shown, wanted);
 }
 
-/// A rate of 0 would refuse everything, and a stage that isn't known would count nothing.
+/// A rate of 0 would reject every request, and an unknown scan stage would count nothing.
 #[test]
 fn corrupt_quotas_are_not_read() {
     let corrupt = "080112040a016e";
