@@ -1,4 +1,4 @@
-//! Compiles the bare stack's service.
+//! Compiles the gRPC service of the bare stack, the benchmark's baseline.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=proto");

@@ -97,7 +97,7 @@ impl Watched {
         let (token, foreign) = match &action.accessor {
             Some(accessor) if !is_own(accessor) => {
                 if !permit.has_sudo() {
-                    return Err(TokenError::from(Denied::NoSudo("another token's leases")).into());
+                    return Err(TokenError::from(Denied::NoSudo("watch another token's leases")).into());
                 }
                 let target = Target::Accessor(accessor.clone());
                 let entry = token::lookup_target(permit, &target)?;
@@ -124,7 +124,7 @@ impl Watched {
     /// Fails if the watch covers other tokens' leases and the caller has lost `sudo`.
     pub fn still_allowed(&self, permit: &Permit<'_, WatchLeases>) -> Result<(), TokenError> {
         match self.foreign && !permit.has_sudo() {
-            true => Err(Denied::NoSudo("other tokens' leases").into()),
+            true => Err(Denied::NoSudo("watch other tokens' leases").into()),
             false => Ok(()),
         }
     }

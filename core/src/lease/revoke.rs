@@ -69,7 +69,7 @@ pub fn revoke_prefix(
         return Ok(mark(permit.context, permit.action.prefix(), random)?);
     }
     if token::makes_tokens(permit.action.prefix()) {
-        let what = "revoke tokens by their path";
+        let what = "revoke tokens by path prefix";
         return Err(TokenError::from(Denied::NoSudo(what)).into());
     }
     let mut txn = Txn::default();

@@ -1,7 +1,7 @@
-//! Who may do what: the policies of a token decide, by the logical path of what it asks and
-//! by what it wants done there. A path means the same over every protocol.
+//! Authorization. A token's policies decide by the logical path and operation of each action. A
+//! path means the same over every protocol.
 //!
-//! A [`Permit`] is the only way into an operation, and only [`authorize`] makes one.
+//! Every operation requires a [`Permit`], and only [`authorize`] creates one.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -11,14 +11,14 @@ use crate::{
     types::{Accessor, RoleName, TokenId, Ttl, TtlRequest},
 };
 
-/// The token that a request is about.
+/// The token that a request operates on.
 #[derive(Clone, Debug)]
 pub enum Target {
-    /// The caller's own.
+    /// The caller's own token.
     Caller,
-    /// The token of this id.
+    /// The token with this ID.
     Id(TokenId),
-    /// The token of this accessor.
+    /// The token with this accessor.
     Accessor(Accessor),
 }
 
@@ -37,25 +37,25 @@ impl Target {
     }
 }
 
-/// What policies are asked.
+/// The access that an action requires from the caller's policies.
 pub struct RequiredAccess<'a> {
-    /// What is to be done.
+    /// The operation to perform.
     pub operation: Operation,
-    /// The logical path that it is done to, without a leading slash.
+    /// The logical path, without a leading slash.
     pub path: Cow<'a, str>,
-    /// Whether it needs `sudo` on the path beside the operation.
+    /// Whether `sudo` on the path is also required.
     pub root_protected: bool,
-    /// A folder: whoever may do anything at all in it may do this, too.
+    /// A prefix. Any access under it also allows this action.
     pub or_in: Option<&'a str>,
-    /// Another path: whoever may do the same there may do it here, without `sudo`, unless it is denied
-    /// here.
+    /// An alternative path. The same operation there also allows this action, without `sudo`,
+    /// unless `path` is explicitly denied.
     pub or_at: Option<&'a str>,
-    /// Whoever has a token may do it: what it gives depends on its rights.
+    /// Whether any valid token is allowed. The result then depends on the token's permissions.
     pub of_everybody: bool,
 }
 
 impl<'a> RequiredAccess<'a> {
-    /// To do something to a path.
+    /// Requires `operation` on `path`.
     pub fn new(operation: Operation, path: impl Into<Cow<'a, str>>) -> Self {
         Self {
             operation,
@@ -67,7 +67,7 @@ impl<'a> RequiredAccess<'a> {
         }
     }
 
-    /// The same for whoever may do it at another path.
+    /// Also accepts the same operation on another path.
     pub fn or_at(self, path: &'a str) -> Self {
         Self {
             or_at: Some(path),
@@ -75,7 +75,7 @@ impl<'a> RequiredAccess<'a> {
         }
     }
 
-    /// The same for whoever has a token.
+    /// Allows any valid token.
     pub fn of_everybody(self) -> Self {
         Self {
             of_everybody: true,
@@ -83,7 +83,7 @@ impl<'a> RequiredAccess<'a> {
         }
     }
 
-    /// The same with `sudo`.
+    /// Also requires `sudo`.
     pub fn root_protected(self) -> Self {
         Self {
             root_protected: true,
@@ -92,25 +92,25 @@ impl<'a> RequiredAccess<'a> {
     }
 }
 
-/// Something that a caller asks to do.
+/// An action that a caller requests and that policies must authorize.
 pub trait Action {
-    /// What policies are asked about it.
+    /// Returns the access that the action requires.
     fn required_access(&self) -> RequiredAccess<'_>;
 }
 
-/// Create a token, at this path. What needs `sudo` about it, `create` checks itself.
+/// Create a token at this path. `create` itself checks the options that require `sudo`.
 #[derive(Default)]
 pub struct Create(pub CreatePath);
 
-/// The paths at which tokens are made: each is a right of its own.
+/// The paths that create tokens. Each is authorized separately.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum CreatePath {
-    /// A child.
+    /// Create a child token.
     #[default]
     Child,
-    /// A token without a parent.
+    /// Create an orphan token.
     Orphan,
-    /// What this role says.
+    /// Create a token with this role.
     Role(RoleName),
 }
 
@@ -126,91 +126,91 @@ impl CreatePath {
 
 /// Look up a token.
 pub struct Lookup(pub Target);
-/// Renew a token, by this increment.
+/// Renew a token by this increment.
 pub struct Renew(pub Target, pub TtlRequest);
-/// Revoke a token and all that descends from it.
+/// Revoke a token and all its descendants.
 pub struct Revoke(pub Target);
-/// Revoke a token and let its children live.
+/// Revoke a token and make its children orphans.
 pub struct RevokeOrphan(pub Target);
 /// List all tokens.
 pub struct ListTokens;
 
-/// Run the cluster or the server.
+/// Administrative actions on the cluster or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Administer {
     /// Seal this node.
     Seal,
     /// Give up leadership.
     StepDown,
-    /// See the members.
+    /// Read the Raft membership.
     ShowMembers,
-    /// See the members as nodes that serve clients.
+    /// Read the HA status of the nodes.
     ShowHa,
-    /// See the health of the members.
+    /// Read the autopilot state, which includes member health.
     ShowHealth,
-    /// See how the members are watched.
+    /// Read the autopilot configuration.
     ShowWatch,
-    /// See the versions that have run the cluster.
+    /// List the version history.
     ListVersions,
     /// Read the cluster version.
     ShowClusterVersion,
     /// Raise the cluster version.
     RaiseClusterVersion,
-    /// See the metrics of a node.
+    /// Read a node's metrics.
     ShowMetrics,
-    /// Mint a token with which a node may join.
+    /// Create a join token for a new node.
     MintJoinToken,
     /// Remove a member.
     RemoveMember,
     /// Save a snapshot of the state.
     SaveSnapshot,
-    /// Put the state of a snapshot in the place of this one.
+    /// Restore a snapshot.
     RestoreSnapshot,
-    /// The same, whatever its keys.
+    /// Restore a snapshot even if it uses different keys.
     ForceRestoreSnapshot,
-    /// Let the expiration manager go on after a restore.
+    /// Resume expiration after a restore.
     ResumeExpiration,
-    /// Add a barrier key.
+    /// Rotate the barrier key.
     Rotate,
-    /// See the barrier key's term.
+    /// Read the status of the barrier key.
     ShowKeyStatus,
-    /// See when barrier keys are added by themselves.
+    /// Read the automatic key rotation settings.
     ShowRotationConfig,
-    /// See, begin, advance, cancel or prove a rekey of these shares.
+    /// Perform one step of a rekey of these shares.
     Rekey(Shares, Step),
-    /// See, begin, advance or cancel the making of a root token by the quorum.
+    /// Perform one step of generating a root token from a quorum of shares.
     GenerateRoot(Step),
 }
 
-/// Shares that can be made anew.
+/// The kinds of key shares that can be rekeyed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shares {
-    /// Those of the root key.
+    /// Shares of the root key.
     Root,
-    /// Those of the recovery key, where a provider keeps the root key.
+    /// Shares of the recovery key, used with auto-unseal.
     Recovery,
 }
 
-/// A step of what a quorum does.
+/// A step of an operation that needs a quorum of key shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// See how far it is.
+    /// Read the progress.
     Show,
-    /// Begin it.
+    /// Start an attempt.
     Start,
-    /// Give a share.
+    /// Submit a share.
     Update,
-    /// Give it up.
+    /// Cancel the attempt.
     Cancel,
-    /// See how far the proof of new shares is.
+    /// Read the progress of verifying the new shares.
     ShowProof,
-    /// Give a new share.
+    /// Submit a new share for verification.
     Prove,
-    /// Begin the proof again.
+    /// Restart verification.
     ResetProof,
-    /// See the encrypted shares that are kept.
+    /// Read the backup of encrypted shares.
     ShowBackup,
-    /// Delete them.
+    /// Delete the backup.
     DeleteBackup,
 }
 
@@ -351,8 +351,8 @@ impl Action for Administer {
     }
 }
 
-/// The right of one caller to one action. It holds what it was judged by, so that the
-/// action can't be planned on another view than its right.
+/// Proof that a caller is authorized for one action. It holds the context it was checked against,
+/// so the action cannot be planned on a different view.
 pub struct Permit<'a, A> {
     pub(crate) context: Context<'a>,
     pub(crate) action: A,
@@ -361,27 +361,27 @@ pub struct Permit<'a, A> {
 }
 
 impl<'a, A> Permit<'a, A> {
-    /// Whose right it is.
+    /// Returns the authorized caller.
     pub fn caller(&self) -> &Caller {
         &self.caller
     }
 
-    /// What it is for.
+    /// Returns the authorized action.
     pub fn action(&self) -> &A {
         &self.action
     }
 
-    /// What it was judged by.
+    /// Returns the context that the action was authorized against.
     pub fn context(&self) -> Context<'a> {
         self.context
     }
 
-    /// Whether it goes beyond what the operation itself needs.
+    /// Returns whether the caller has `sudo` on the action's path.
     pub fn has_sudo(&self) -> bool {
         self.sudo
     }
 
-    /// Refuses what needs `sudo` on the path.
+    /// Fails unless the caller has `sudo`. `operation` completes the phrase "sudo is required to".
     pub(super) fn require_sudo(&self, what: &'static str) -> Result<(), Denied> {
         if self.sudo {
             Ok(())
@@ -391,11 +391,13 @@ impl<'a, A> Permit<'a, A> {
     }
 }
 
-/// Whether `caller` may do this. A caller that was looked at elsewhere is looked at again: it may have
-/// been revoked since, and a transaction must rest on its being alive and on its policies.
+/// Authorizes `caller` for an action. A caller that was identified on another view is validated
+/// again: it may have been revoked since, and the transaction must depend on its validity and its
+/// policies.
 ///
 /// # Errors
-/// The token is not valid any more, its policies don't grant it, or the state can't be read.
+/// Fails if the token is no longer valid, its policies deny the action, or the state cannot be
+/// read.
 pub fn authorize<'a, A: Action>(
     context: Context<'a>,
     caller: &Caller,
@@ -404,10 +406,11 @@ pub fn authorize<'a, A: Action>(
     authorize_with(context, caller, action, context.sent)
 }
 
-/// The same for a call whose parameters mean something only where its path leads.
+/// Like [`authorize`], with explicit parameters, for requests whose parameters are known only after
+/// routing.
 ///
 /// # Errors
-/// As [`authorize`].
+/// Same as [`authorize`].
 pub fn authorize_with<'a, A: Action>(
     context: Context<'a>,
     caller: &Caller,
@@ -431,10 +434,10 @@ pub fn authorize_with<'a, A: Action>(
     })
 }
 
-/// What of these things `caller` may do: it is looked up once, however many they are.
+/// Returns whether each action is allowed. The caller is validated only once.
 ///
 /// # Errors
-/// The token is not valid any more, or the state can't be read.
+/// Fails if the token is no longer valid or the state cannot be read.
 pub fn allowed<A: Action>(
     context: Context<'_>,
     caller: &Caller,
@@ -450,11 +453,11 @@ pub fn allowed<A: Action>(
     Ok(actions.into_iter().map(is_allowed).collect())
 }
 
-/// Whether some rule lets the caller do one of these things, whatever it says of parameters. Where none does,
-/// nobody looks at what is there: the time that it takes would tell.
+/// Returns whether any of the actions is allowed, ignoring parameter constraints. If none is, skip
+/// existence checks, because their timing would reveal whether the object exists.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn may_be_allowed<A: Action>(
     context: Context<'_>,
     caller: &Caller,
@@ -473,7 +476,7 @@ pub fn may_be_allowed<A: Action>(
     Ok(actions.into_iter().any(is_possible))
 }
 
-/// Whether a living token may do this, where it isn't the caller's.
+/// Returns whether a valid token other than the caller's is allowed to perform an action.
 pub(crate) fn is_allowed<A: Action>(
     context: Context<'_>,
     entry: &Entry,
@@ -491,8 +494,8 @@ fn looked_up(context: Context<'_>, caller: &Caller) -> Result<(Caller, Arc<Acl>)
     Ok((caller, acl))
 }
 
-/// What the caller asks with, as far as its policies speak of parameters at all. No action brings its
-/// own: what the request holds is judged, whatever becomes of it.
+/// Returns the request's parameters if the ACL has any parameter constraints. They always come from
+/// the request and never from the action, so every submitted field is checked even if it is unused.
 fn parameters<'a>(sent: &'a dyn RequestParameters, acl: &Acl) -> Parameters<'a> {
     match acl.judges_parameters() {
         true => sent.parameters(),
@@ -500,7 +503,7 @@ fn parameters<'a>(sent: &'a dyn RequestParameters, acl: &Acl) -> Parameters<'a> 
     }
 }
 
-/// Why it isn't allowed, if it isn't; and whether the caller has `sudo` there.
+/// Returns the reason for denial, if any, and whether the caller has `sudo` on the path.
 fn judge(
     acl: &Acl,
     ask: &RequiredAccess<'_>,
@@ -515,7 +518,7 @@ fn judge(
         permit.is_ok_and(|permit| permit.wrapping().admit(wrap_ttl))
     };
     let refusal = match decision.into_permit() {
-        // What may only be given wrapped, and for how long, isn't given otherwise.
+        // The request must satisfy the rule's wrapping requirement and its TTL limits.
         Ok(decided) if !decided.wrapping().admit(wrap_ttl) => Some(Refusal::Wrapping),
         Ok(_) if ask.root_protected && !sudo => Some(Refusal::Sudo),
         Ok(_) => None,

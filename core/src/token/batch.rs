@@ -1,5 +1,5 @@
-//! Batch tokens: the token holds all that is known of it, sealed, and nothing is stored. It lives
-//! until its end, and while its parent does. It is judged here, on any unsealed node.
+//! Batch tokens. The token is its own encrypted record, and nothing is stored. It is valid until it
+//! expires or its parent terminates. Any unsealed node can validate it.
 
 use prost::Message;
 use tenure_proto::state as proto;
@@ -20,14 +20,13 @@ use crate::{
     },
 };
 
-/// Version of what a batch token says.
+/// Format version of a batch token's contents.
 const FORMAT: u32 = 1;
-/// Most bytes of what it says.
+/// Maximum size of a batch token's plaintext.
 const PLAIN_BYTES_MAX: usize = BATCH_SEALED_BYTES_MAX - BATCH_OVERHEAD_BYTES;
 
-/// Seals a batch token. `created` is the revision that it counts as made at: that after the state
-/// which it was made on, so that what was revoked by then doesn't reach it, and what is revoked
-/// later does.
+/// Encrypts a record into a batch token. `created` is the revision after the one it was planned on,
+/// so that only later revocations affect it.
 pub(super) fn seal(
     context: Context<'_>,
     record: &TokenRecord,
@@ -39,7 +38,8 @@ pub(super) fn seal(
         TokenError::argument(
             "type",
             format!(
-                "a batch token holds at most {PLAIN_BYTES_MAX} bytes: fewer policies, less metadata"
+                "a batch token holds at most {PLAIN_BYTES_MAX} bytes; use fewer policies or \
+                 less metadata"
             ),
         )
     };
@@ -51,9 +51,10 @@ pub(super) fn seal(
     TokenId::of_batch(&sealed).ok_or_else(too_large)
 }
 
-/// The living batch token of this id. Broken, forged, expired and revoked ones are all the same.
+/// Decrypts and validates a batch token. Returns `None` for malformed, forged, expired and revoked
+/// tokens alike.
 pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<Entry>, TokenError> {
-    // The id is no longer than any id that is looked at, and so is what is opened.
+    // The length limit on token IDs also bounds the data to decrypt.
     let sealed = id.sealed_batch();
     let barrier = context.view.barrier();
     let Some(plain) = sealed.and_then(|sealed| barrier.batch().open(&sealed)) else {
@@ -74,20 +75,21 @@ pub(super) fn open(context: Context<'_>, id: &TokenId) -> Result<Option<Entry>, 
     Ok(supported.map(|Supported { parent }| Entry { parent, ..entry }))
 }
 
-/// What is to be known of a batch token without having it.
+/// Returns the details needed to validate a batch token without the token itself.
 pub(crate) fn owner_of(entry: &Entry) -> BatchOwner {
     BatchOwner {
         parent: entry.ancestors.last().copied(),
         path: entry.record.path.clone(),
         display_name: entry.record.display_name.clone(),
-        // One without an end is none of ours.
+        // Batch tokens always expire. Treat one without an expiry as expired.
         expires: entry.record.expiry.at().unwrap_or_default(),
         created_revision: entry.created,
         role: entry.record.role.clone(),
     }
 }
 
-/// Whether a batch token lives. All that the answer depends on is noted in the view.
+/// Returns whether a batch token is valid. Everything that the result depends on enters the read
+/// set.
 pub(crate) fn lives(context: Context<'_>, batch: &BatchOwner) -> Result<bool, TokenError> {
     Ok(supported(context, batch)?.is_some())
 }
@@ -99,7 +101,7 @@ fn supported(context: Context<'_>, batch: &BatchOwner) -> Result<Option<Supporte
     let Some(hash) = &batch.parent else {
         return Ok(Some(Supported { parent: None }));
     };
-    // One that is younger than its child is another token under a chosen id.
+    // A parent newer than its child is a different token that reuses the same custom ID.
     let parent = live(context, hash)?;
     let parent = parent.filter(|parent| parent.created < batch.created_revision);
     Ok(parent.map(|parent| Supported {
@@ -138,7 +140,7 @@ fn decode(bytes: &[u8]) -> Option<(TokenRecord, u64)> {
     let record = TokenRecord {
         accessor: None,
         ancestors: parent.into_iter().collect(),
-        // None is root, whoever sealed it.
+        // A batch token is never a root token, however it was produced.
         policies: Some(policies).filter(|policies| !policies.is_root())?,
         path: plain.path,
         display_name: DisplayName::from_record(plain.display_name),
@@ -165,7 +167,7 @@ mod tests {
     use super::*;
     use crate::types::{EntityId, Meta, RoleName};
 
-    /// A token that was given out once must be read by every later version.
+    /// Every later version must be able to read tokens that have been issued.
     #[test]
     fn what_a_batch_token_says_is_frozen() {
         let hash = TokenHash::from_slice(&[1; 32]).unwrap();

@@ -1,7 +1,8 @@
-//! Clean-up behind revocations: records under a tombstone are deleted in bounded steps,
-//! the deepest first, so that no record is ever without its ancestors by clean-up alone. The
-//! leases of a token go before its record.
-//! The tombstone goes only after a whole pass has found nothing under it.
+//! Deletes the records under a token tombstone in bounded steps.
+//!
+//! The deepest tokens are deleted first, so cleanup never leaves a record without its ancestors. A
+//! token's leases are deleted before the token. The tombstone is deleted only after a full pass
+//! finds nothing under it.
 
 use super::{
     Context, Plan, TokenError,
@@ -16,27 +17,27 @@ use crate::{
     },
 };
 
-/// Where a clean-up stands, from one step to the next. It is only a shortcut: a new one
-/// may be begun at any time.
+/// Position of a tree cleanup between steps. It is only an optimization: cleanup can restart from
+/// the default cursor at any time.
 #[derive(Clone, Debug, Default)]
 pub struct Cursor {
-    /// The path from the tombstone down: a token, and the child that was dealt with last.
+    /// The stack of tokens from the tombstone down, each with its last visited child.
     path: Vec<(TokenHash, Option<TokenHash>)>,
-    /// Whether this pass has found something.
+    /// Whether this pass has found a revoked record.
     found: bool,
 }
 
-/// What comes after a step.
+/// Progress of a tree cleanup after a step.
 #[derive(Clone, Debug)]
 pub enum Progress {
-    /// More steps, from here.
+    /// Continue from this cursor.
     More(Cursor),
-    /// Nothing: the tombstone goes with this transaction.
+    /// Cleanup is complete. This transaction deletes the tombstone.
     Done,
 }
 
-/// One step behind the tombstone of `top`, over `limit` records at most. If the transaction is sent
-/// back, the step is repeated from the same cursor.
+/// Plans one cleanup step for the tombstone on `top`, visiting at most `limit` records. After a
+/// conflict, repeat the step with the same cursor.
 pub fn clean_up(
     context: Context<'_>,
     top: &TokenHash,
@@ -46,8 +47,8 @@ pub fn clean_up(
     step(context, top, cursor, &mut { limit })
 }
 
-/// One step behind each of these tombstones, as many as `limit` records allow: thousands
-/// of small trees that end at once are as quick to clear away as a large one.
+/// Plans one cleanup step for each tombstone until `limit` records are used up. Thousands of small
+/// trees are thus cleaned up as fast as one large tree.
 pub fn clean_up_some(
     context: Context<'_>,
     tops: impl IntoIterator<Item = (TokenHash, Cursor)>,
@@ -58,7 +59,7 @@ pub fn clean_up_some(
         let plan = step(context, &top, cursor, &mut budget)?;
         txn.append(plan.txn);
         done.push((top, plan.response));
-        // The look at the tombstone itself.
+        // Checking the tombstone itself costs one record.
         budget = budget.saturating_sub(1);
         if budget == 0 {
             break;
@@ -84,7 +85,7 @@ fn step(
             response: Progress::Done,
         });
     };
-    // A newer tombstone on the same token isn't this step's to delete.
+    // Conflict with a newer tombstone on the same token, which this step must not delete.
     view.note::<Tombstones>(top);
     if cursor.path.is_empty() {
         cursor = Cursor {
@@ -101,7 +102,7 @@ fn step(
             let gone = lease::clear_owned(context, &mut txn, &node, tombstone, *budget)?;
             cursor.found |= gone > 0;
             if gone > 0 && gone >= *budget {
-                // There may be more of them: the next step looks again.
+                // More leases may remain, so the next step checks again.
                 *budget = 0;
                 break;
             }
@@ -111,7 +112,7 @@ fn step(
                 if let Some(row) = view.get::<Tokens>(&node)? {
                     let created = row.create_revision;
                     let above = context.revocations.uncut(&row.value.ancestors, created);
-                    // Since it was pushed it may have become another one, under a chosen id.
+                    // A new token may have reused this custom ID since it was pushed.
                     if context.revocations.kill(&node, above, created) {
                         remove(view, &mut txn, &node, &row.value, created)?;
                     }
@@ -121,14 +122,14 @@ fn step(
             continue;
         };
         *after = Some(child);
-        // Once for each record: on the way down, not on the way up again.
+        // Charge each record once, on the way down.
         *budget -= 1;
         match view.get::<Tokens>(&child)? {
             None => txn.delete::<TokenChildren>(&(node, child)),
             Some(row) => {
                 let created = row.create_revision;
                 let ancestors = context.revocations.uncut(&row.value.ancestors, created);
-                // One that was cut off lives on: it isn't of this tree any more.
+                // An orphaned child is no longer part of this tree and stays valid.
                 if context.revocations.kill(&child, ancestors, created) {
                     cursor.path.push((child, None));
                 }
@@ -142,7 +143,7 @@ fn step(
         });
     }
     if cursor.found {
-        // A second look, in a new pass: nothing may be left when the tombstone goes.
+        // Verify with another pass: nothing may remain when the tombstone is deleted.
         return Ok(Plan {
             txn,
             response: Progress::More(Cursor::default()),
@@ -152,8 +153,8 @@ fn step(
         .get::<Tokens>(top)?
         .filter(|row| row.create_revision <= tombstone)
     {
-        // Its tombstone goes one transaction later: whoever still sees the record must find
-        // the tombstone, too.
+        // Delete the tombstone in a later transaction, so that any view that still sees the record
+        // also finds the tombstone.
         let created = row.create_revision;
         remove(view, &mut txn, top, &row.value, created)?;
         return Ok(Plan {
@@ -168,8 +169,8 @@ fn step(
     })
 }
 
-/// Clears away the leases of a token that was revoked alone, `limit` at most, and its marker once it
-/// has no children left; says whether there was anything to do.
+/// Deletes up to `limit` leases of a token that was revoked without its children. Once it has no
+/// leases or children, deletes its orphan marker. Responds with whether there was anything to do.
 pub fn sweep_marker(
     context: Context<'_>,
     hash: &TokenHash,

@@ -1,5 +1,5 @@
-//! Clean-up behind what left rows that nothing else leads to: a queue on disk, so that whoever ends
-//! something writes one row, however much there is to clear away.
+//! The on-disk queue of cleanup tasks, for rows that could not be found otherwise. A revocation
+//! writes just one queue row, however much there is to delete.
 
 use super::{Context, Plan, TokenError};
 use crate::{
@@ -10,7 +10,8 @@ use crate::{
     },
 };
 
-/// The next one behind `after`, for [`super::clean_up_path`] or [`clean_up_cubbyhole`].
+/// Returns the next task after `after`, to pass to [`super::clean_up_path`] or
+/// [`clean_up_cubbyhole`].
 pub fn next_leftover(
     view: &View<'_>,
     after: Option<&CleanupTask>,
@@ -23,16 +24,16 @@ pub fn next_leftover(
     Ok(rows.into_iter().next().map(|row| row.key))
 }
 
-/// Ends the cubbyhole of a token whose record goes. Its secrets are dead with the token; their rows
-/// are left to clean-up, since they may be many and large.
+/// Deletes the cubbyhole of a token whose record is being deleted. Its secrets are already
+/// inaccessible. Their rows are queued for cleanup, because they may be many and large.
 pub(super) fn leave_cubbyhole(
     view: &View<'_>,
     txn: &mut Txn,
     token: &TokenHash,
 ) -> Result<(), TokenError> {
     if view.peek_revision::<Cubbyholes>(token)?.is_none() {
-        // A first write that comes in between sends this back. Later ones don't: nobody keeps a token
-        // alive by writing.
+        // A concurrent first write causes a conflict. Later writes do not, so a token cannot delay
+        // its revocation by writing.
         view.note::<Cubbyholes>(token);
         return Ok(());
     }
@@ -41,7 +42,8 @@ pub(super) fn leave_cubbyhole(
     Ok(())
 }
 
-/// Deletes up to `limit` secrets of a token that is gone; says whether there may be more.
+/// Deletes up to `limit` cubbyhole secrets of a deleted token. Responds with whether more may
+/// remain.
 pub fn clean_up_cubbyhole(
     context: Context<'_>,
     token: &TokenHash,
@@ -54,11 +56,12 @@ pub fn clean_up_cubbyhole(
         let (mut start, end) = range_of::<CubbyholeSecrets>(token.as_bytes());
         let mut gone = 0;
         loop {
-            // A page may be shorter than asked for where secrets are large: only an empty one is the end.
+            // Large secrets can make a page shorter than `limit`, so only an empty page marks the
+            // end.
             let page = view.peek_ages::<CubbyholeSecrets>((start, end.clone()), limit)?;
             let Some((last, _)) = page.last() else { break };
             start = successor(&key_of::<CubbyholeSecrets>(last));
-            // Younger ones are another token's, under the same chosen id.
+            // Newer secrets belong to a different token that reuses the same custom ID.
             for (key, _) in page.iter().filter(|(_, age)| *age <= row.create_revision) {
                 txn.delete::<CubbyholeSecrets>(key);
                 gone += 1;

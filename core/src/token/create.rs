@@ -1,5 +1,5 @@
-//! Creation of tokens. A child never gets more than its parent has, unless who asks
-//! has `sudo`; root, only from root.
+//! Token creation. A child gets no more permissions than its parent unless the caller has `sudo`.
+//! Only a root token can create a root token.
 
 mod effective;
 
@@ -26,47 +26,47 @@ use crate::{
     },
 };
 
-/// What stands as the path of root tokens that init and generate-root make. No request has it.
+/// The source path of root tokens from init and generate-root. No request can use this path.
 pub(super) const ROOT_PATH: &str = "auth/token/root";
 
-/// The kinds of tokens.
+/// The type of a token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TokenType {
-    /// Stored, renewable, revocable.
+    /// A stored token that can be renewed and revoked.
     #[default]
     Service,
-    /// A sealed blob that is stored nowhere.
+    /// A self-contained, encrypted token that is not stored.
     Batch,
 }
 
-/// What a new token is to be.
+/// Parameters for creating a token.
 #[derive(Clone, Debug)]
 pub struct CreateRequest {
-    /// An id of the caller's choice.
+    /// A custom token ID.
     pub id: Option<TokenId>,
-    /// What it may do; empty: what its parent may.
+    /// The token's policies. If empty, it inherits its parent's.
     pub policies: PolicySet,
-    /// Whether `default` is left out.
+    /// Whether to omit the `default` policy.
     pub no_default_policy: bool,
-    /// Whether it has no parent.
+    /// Whether to create an orphan.
     pub no_parent: bool,
-    /// Free-form data.
+    /// Arbitrary metadata.
     pub meta: Meta,
-    /// Name for listings.
+    /// The name shown in listings.
     pub display_name: String,
-    /// How often it can be used; `None`: without limit.
+    /// The use limit. `None` means unlimited.
     pub num_uses: Option<NonZeroU32>,
-    /// Whether it can be renewed.
+    /// Whether the token can be renewed.
     pub renewable: bool,
-    /// How long it lives.
+    /// The initial TTL.
     pub ttl: TtlRequest,
-    /// How long it lives at most, renewals included.
+    /// A hard limit on the token's lifetime, including renewals.
     pub explicit_max_ttl: TtlRequest,
-    /// Makes it periodic: each renewal gives it this long.
+    /// If set, the token is periodic, and each renewal grants this TTL.
     pub period: TtlRequest,
-    /// Its kind; `None`: as the role says, or else a service token.
+    /// The token type. `None` uses the role's type, or else a service token.
     pub token_type: Option<TokenType>,
-    /// Networks that it may be used from.
+    /// Networks from which the token may be used.
     pub bound_cidrs: Cidrs,
 }
 
@@ -90,14 +90,14 @@ impl Default for CreateRequest {
     }
 }
 
-/// A new token.
+/// A newly created token.
 #[derive(Clone, Debug)]
 pub struct CreatedToken {
-    /// The id: shown now, and never again.
+    /// The token ID. It is not stored and cannot be retrieved later.
     pub id: TokenId,
-    /// The token.
+    /// The token's details.
     pub info: TokenInfo,
-    /// What was given otherwise than it was asked for.
+    /// Warnings about differences between the request and the token.
     pub warnings: Vec<String>,
 }
 
@@ -111,7 +111,7 @@ pub fn create(
     let parent = &permit.caller.entry;
     let role = role_of(permit)?;
     let role = role.as_ref();
-    // A role decides for its tokens, whatever is asked for.
+    // A role's `orphan` setting overrides the request.
     let no_parent = match role {
         Some(role) => role.orphan,
         None => permit.action.0 == CreatePath::Orphan || request.no_parent,
@@ -127,14 +127,14 @@ pub fn create(
     let display_name = DisplayName::for_token(&request.display_name).ok_or_else(|| {
         TokenError::argument(
             "display_name",
-            format!("at most {DISPLAY_NAME_BYTES_MAX} bytes"),
+            format!("must be at most {DISPLAY_NAME_BYTES_MAX} bytes"),
         )
     })?;
     let policies = child_policies(permit, &request, role)?;
     check_assignable(&policies)?;
     let (kind, mut warnings) = kind(&request, role);
     if request.no_parent && !no_parent {
-        warnings.push("the role decides whether its tokens have a parent".to_owned());
+        warnings.push("no_parent was ignored: the role determines whether its tokens are orphans".to_owned());
     }
     if kind == TokenType::Batch {
         check_batch(&request, &policies, uses_left, role)?;
@@ -150,7 +150,7 @@ pub fn create(
         }
     }
     let may_renew = kind == TokenType::Service && role.is_none_or(|role| role.renewable);
-    // It belongs to whom its parent does.
+    // A child inherits its parent's entity.
     let entity = parent.entity.clone().filter(|_| !no_parent);
     let record = TokenRecord {
         accessor: (kind == TokenType::Service).then(|| Accessor::issue(random)),
@@ -176,7 +176,7 @@ pub fn create(
     plan(context, request.id, record, entity, warnings, random)
 }
 
-/// A root token without an end, for init and generate-root: they answer for who may ask.
+/// Creates a non-expiring root token for init and generate-root, which do their own authorization.
 pub fn create_root(
     context: Context<'_>,
     id: Option<TokenId>,
@@ -206,16 +206,16 @@ pub fn create_root(
     plan(context, id, record, None, Vec::new(), random)
 }
 
-/// What needs `sudo` on the path.
+/// Checks the options that require `sudo` on the path.
 fn check_privileges(
     permit: &Permit<'_, Create>,
     request: &CreateRequest,
 ) -> Result<(), TokenError> {
     if request.id.is_some() {
-        permit.require_sudo("choose a token id")?;
+        permit.require_sudo("specify a token ID")?;
     }
     if request.no_parent && permit.action.0 == CreatePath::Child {
-        permit.require_sudo("create a token without a parent")?;
+        permit.require_sudo("create an orphan token")?;
     }
     if request.period.asked().is_some() {
         permit.require_sudo("create a periodic token")?;
@@ -223,19 +223,18 @@ fn check_privileges(
     Ok(())
 }
 
-/// Refuses what only a wrapping token is: whoever had its policy would pass for one.
+/// Rejects the `response-wrapping` policy, which would let a token pass as a wrapping token.
 pub(super) fn check_assignable(policies: &PolicySet) -> Result<(), TokenError> {
     match policies.contains(&PolicyName::response_wrapping()) {
         true => Err(TokenError::argument(
             "policies",
-            "response-wrapping is for wrapping tokens alone",
+            "the response-wrapping policy is reserved for wrapping tokens",
         )),
         false => Ok(()),
     }
 }
 
-/// The policies of a child. `default` is not among them if that isn't wanted: neither is it inherited
-/// then.
+/// Returns a child's policies. If `default` is to be omitted, it is not inherited either.
 fn child_policies(
     permit: &Permit<'_, Create>,
     request: &CreateRequest,
@@ -249,8 +248,9 @@ fn child_policies(
     })
 }
 
-/// The lists of a role decide. Without them and without `sudo` a child gets no policy that its
-/// parent hasn't; with it any but root, which only root gives, whatever a role says.
+/// Returns the policies that the caller may assign. A role's allow and deny lists take precedence.
+/// Otherwise the policies must be a subset of the parent's, unless the caller has `sudo`. Only a
+/// root token can assign `root`, regardless of the role.
 fn allowed_policies(
     permit: &Permit<'_, Create>,
     request: &CreateRequest,
@@ -277,7 +277,7 @@ fn allowed_policies(
     if !permit.has_sudo() && !asked.is_subset(own) {
         return Err(Denied::PoliciesNotSubset.into());
     }
-    // `default` is a right, too: a parent without it can't give it.
+    // A parent without `default` cannot grant it.
     let may_default = permit.has_sudo() || own.contains(&PolicyName::default_policy());
     let unwanted = request.no_default_policy || role.is_some_and(|role| role.no_default_policy);
     if unwanted || !may_default {
@@ -304,8 +304,8 @@ fn child_ancestors(parent: &Entry, no_parent: bool) -> Result<Vec<TokenHash>, To
         .collect())
 }
 
-/// Seals a batch token: nothing is written. It depends on its parent alone, which depends on all
-/// above it.
+/// Creates a batch token, which writes nothing. It records only its parent, whose own validity
+/// covers the other ancestors.
 fn plan_batch(
     context: Context<'_>,
     mut record: TokenRecord,
@@ -331,7 +331,7 @@ fn plan_batch(
     })
 }
 
-/// Writes the rows of a new token, which belongs to this entity; a batch token has none.
+/// Plans the rows of a new token that belongs to `entity`. A batch token has no rows.
 pub(crate) fn plan(
     context: Context<'_>,
     id: Option<TokenId>,
@@ -346,9 +346,9 @@ pub(crate) fn plan(
     let (view, barrier) = (context.view, context.view.barrier());
     let id = id.unwrap_or_else(|| TokenId::issue(random));
     let hash = barrier.token_hash(&id);
-    // Even the remains of a dead token keep its id, until they are cleaned up.
+    // The ID of a revoked or expired token stays taken until its record is cleaned up.
     if view.get::<Tokens>(&hash)?.is_some() {
-        return Err(TokenError::argument("id", "a token with this id exists"));
+        return Err(TokenError::argument("id", "a token with this ID already exists"));
     }
     let mut txn = Txn::default();
     quota::admit_token(view, &mut txn, &record.path)?;

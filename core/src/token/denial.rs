@@ -1,5 +1,5 @@
-//! Why a caller may not do something: what it asked for, and the rule that decided. All of it is for
-//! logs; the caller reads what it may know.
+//! Details of a policy denial: the requested access and the deciding rule. Logs get all of it, and
+//! the caller gets the parts that it may know.
 
 use std::{borrow::Cow, fmt};
 
@@ -9,30 +9,31 @@ use crate::{
     types::{Accessor, PolicyName, TokenId, limits::DENIAL_PART_BYTES_MAX},
 };
 
-/// How a cluster gets a root token when nobody has one any more: what those are told who lack it.
-pub(super) const WAY_BACK: &str = "if nobody has a root token any more, the holders of the key shares \
-     make one: tenure operator generate-root -init (a listener with \
-     disable_unauthed_generate_root_endpoints = false takes that without a token)";
+/// Explains how to generate a root token. Appended to errors that may mean that none is available.
+pub(super) const WAY_BACK: &str = "if no root token is available, the key share holders can generate one with tenure \
+     operator generate-root -init (this needs no token on a listener with \
+     disable_unauthed_generate_root_endpoints = false)";
 
-/// An action that no policy of the caller's grants.
+/// An action that the caller's policies do not allow.
 ///
-/// `Display` is for the caller: the path and the capability, and the rule if it may read the policies
-/// that it comes from.
+/// `Display` is for the caller. It shows the path and the capability, and the deciding rule if the
+/// caller may read the policies that contain it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denial {
-    /// The logical path that was asked for.
+    /// The requested logical path.
     pub path: String,
-    /// What was to be done there.
+    /// The requested operation.
     pub operation: Operation,
     /// Accessor of the caller's token; a batch token has none.
     pub accessor: Option<Accessor>,
-    /// What stood in the way.
+    /// The reason for the denial.
     pub refusal: Refusal,
-    /// The rule that decided.
+    /// The deciding rule.
     pub rule: DecidingRule,
-    /// The parameter that it didn't admit, as far as the rule names it.
+    /// The rejected parameter, if the rule names it.
     pub parameter: Option<String>,
-    /// Whether the caller may read the policies of the rule, or has `sudo` by it.
+    /// Whether the caller may see the rule, because it can read the rule's policies or the rule
+    /// grants it `sudo`.
     pub shows_rule: bool,
 }
 
@@ -64,23 +65,23 @@ impl Denial {
         }
     }
 
-    /// The denial that an error is about, whatever it is wrapped in.
+    /// Returns the denial that is the source of an error, if any.
     pub fn of<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Self> {
         let source = error.source()?;
         let boxed = source.downcast_ref::<Box<Self>>().map(AsRef::as_ref);
         boxed.or_else(|| source.downcast_ref::<Self>())
     }
 
-    /// The path as it may stand in a log: somebody may have put a token where a path belongs.
+    /// Returns the path with token IDs redacted, in case a client sent a token in place of a path.
     pub fn path_for_logs(&self) -> Cow<'_, str> {
         TokenId::hidden_in(&self.path, |_| "(a token)".to_owned())
     }
 
-    /// What decided, in words.
+    /// Describes the deciding rule and, if relevant, the failed constraint.
     pub fn because(&self) -> String {
         match (self.refusal, &self.parameter) {
             (Refusal::Parameters, Some(parameter)) => format!("{}: {parameter}", self.rule),
-            (Refusal::Wrapping, _) => format!("{}, for a wrapped answer alone", self.rule),
+            (Refusal::Wrapping, _) => format!("{}, which requires response wrapping", self.rule),
             _ => self.rule.to_string(),
         }
     }
@@ -92,7 +93,7 @@ impl fmt::Display for Denial {
         let path = clipped(&self.path);
         write!(f, "permission denied: {capability} on {path}")?;
         if self.refusal == Refusal::Sudo {
-            f.write_str(" needs sudo, too")?;
+            f.write_str(" also requires sudo")?;
         }
         if self.shows_rule {
             write!(f, " ({})", clipped(&self.because()))?;
@@ -106,7 +107,7 @@ impl fmt::Display for Denial {
 
 impl std::error::Error for Denial {}
 
-/// The beginning of what may be long: a refusal travels in headers, which are bounded.
+/// Truncates a message part, because errors are sent in headers of limited size.
 fn clipped(text: &str) -> &str {
     let end = text.floor_char_boundary(DENIAL_PART_BYTES_MAX);
     text.get(..end).unwrap_or_default()

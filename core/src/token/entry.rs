@@ -1,4 +1,5 @@
-//! From a token id to a living token. The one place that decides whether a token lives.
+//! Resolves a token ID to a valid token. This is the only module that decides whether a token is
+//! valid.
 
 use std::sync::Arc;
 
@@ -11,44 +12,44 @@ use crate::{
     types::{Accessor, PolicyName, PolicySet, TokenId, UnixMillis},
 };
 
-/// A token that lives.
+/// A token that has been checked to be valid.
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub(super) hash: TokenHash,
     pub(super) record: TokenRecord,
     /// Revision that created the record.
     pub(super) created: u64,
-    /// What it still depends on, oldest first.
+    /// The ancestors that the token still depends on, oldest first.
     pub(super) ancestors: Vec<TokenHash>,
-    /// Accessor of the last of them.
+    /// Accessor of the last of those ancestors.
     pub(super) parent: Option<Accessor>,
-    /// The entity that it belongs to, unless that is gone.
+    /// The token's entity, unless it has none or the entity was deleted.
     pub(super) entity: Option<Arc<EntityRecord>>,
 }
 
-/// A token all of whose ancestors live.
+/// The result of checking that all of a token's ancestors are valid.
 pub(super) struct Supported {
-    /// Accessor of its parent, if it has one.
+    /// Accessor of the token's parent, if it has one.
     pub parent: Option<Accessor>,
 }
 
 impl Entry {
-    /// The hash that stands for it.
+    /// Returns the hash of the token ID.
     pub fn hash(&self) -> &TokenHash {
         &self.hash
     }
 
-    /// Its record.
+    /// Returns the token's record.
     pub fn record(&self) -> &TokenRecord {
         &self.record
     }
 
-    /// Revision that created its record.
+    /// Returns the revision that created the token's record.
     pub fn created_revision(&self) -> u64 {
         self.created
     }
 
-    /// Its kind.
+    /// Returns the token's type.
     pub fn kind(&self) -> TokenType {
         match self.record.accessor {
             Some(_) => TokenType::Service,
@@ -56,49 +57,50 @@ impl Entry {
         }
     }
 
-    /// Whether nothing is stored of it.
+    /// Returns whether this is a batch token.
     pub fn is_batch(&self) -> bool {
         self.kind() == TokenType::Batch
     }
 
-    /// Whether it depends on no other token.
+    /// Returns whether the token depends on no other token.
     pub fn is_orphan(&self) -> bool {
         self.ancestors.is_empty()
     }
 
-    /// What it depends on, oldest first.
+    /// Returns the ancestors that the token depends on, oldest first.
     pub(crate) fn ancestors(&self) -> &[TokenHash] {
         &self.ancestors
     }
 
-    /// What its entity lets it do beside what it may itself.
+    /// Returns the policies that the token gets from its entity.
     pub(crate) fn identity_policies(&self) -> PolicySet {
         let entity = self.entity.as_ref();
         entity.map_or_else(PolicySet::default, |entity| entity.policies.clone())
     }
 
-    /// The names of those policies.
+    /// Iterates over the policies that the token gets from its entity.
     pub fn entity_policies(&self) -> impl Iterator<Item = &PolicyName> {
         let entity = self.entity.iter();
         entity.flat_map(|entity| entity.policies.iter())
     }
 
-    /// What it grants, by its own policies and by those of its entity.
+    /// Returns the ACL compiled from the token's and its entity's policies.
     ///
     /// # Errors
-    /// The state can't be read, or holds a text that isn't a policy.
+    /// Fails if the state cannot be read or a stored policy cannot be parsed.
     pub fn acl(&self, context: Context<'_>) -> Result<Arc<Acl>, ReadError> {
         let (policies, entity) = (&self.record.policies, self.entity.as_ref());
         (context.cache.acls).of(context.view, policies, entity, context.now)
     }
 
-    /// Whether calls may be made with it: the entity that it belongs to, if any, is there and not disabled.
+    /// Returns whether the token may make requests: its entity, if it has one, must exist and be
+    /// enabled.
     fn is_usable(&self) -> bool {
         let entity = self.entity.as_ref();
         self.record.entity.is_none() || entity.is_some_and(|entity| !entity.disabled)
     }
 
-    /// Its row, to be changed and written back.
+    /// Converts the entry into a row, to modify and write back.
     pub(super) fn into_row(self) -> Row<Tokens> {
         Row {
             key: self.hash,
@@ -109,11 +111,11 @@ impl Entry {
     }
 }
 
-/// What is kept of a token in order to look at it again later.
+/// A reference to a token, for validating it again later.
 #[derive(Clone, Debug)]
 pub(crate) struct Handle {
     hash: TokenHash,
-    /// All of a batch token: it is stored nowhere.
+    /// The whole entry, for a batch token, which cannot be read from storage.
     batch: Option<Box<Entry>>,
 }
 
@@ -129,7 +131,7 @@ impl Handle {
         &self.hash
     }
 
-    /// The token, if it may still be used from where the caller is.
+    /// Returns the token if it is still valid and usable from the client's address.
     pub(crate) fn entry(&self, context: Context<'_>) -> Result<Option<Entry>, TokenError> {
         let found = match &self.batch {
             None => live(context, &self.hash)?,
@@ -140,21 +142,21 @@ impl Handle {
     }
 }
 
-/// The token that a request was made with, alive when it was looked at.
+/// The token that made a request, which was valid when it was checked.
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub(super) id: Arc<TokenId>,
     pub(super) entry: Arc<Entry>,
-    /// Where and when it was looked at.
+    /// The view and time of that check.
     pub(super) seen: Seen,
-    /// This request has paid a use: the entry counts it already, though nothing is written
-    /// yet.
+    /// Whether this request has spent a use. The entry already reflects that, although it is not
+    /// committed yet.
     pub(super) paid: bool,
-    /// This request is its last use: its record goes with it.
+    /// Whether this request is the token's last use, which revokes it.
     pub(super) spent: bool,
 }
 
-/// The view that a caller was looked at in, and the time.
+/// The view and time at which a caller was validated.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Seen(ViewMark, UnixMillis);
 
@@ -165,8 +167,8 @@ impl Seen {
 }
 
 impl Caller {
-    /// The same, alive in this view and at this time: it is looked at again unless that is where
-    /// it was looked at, where all that its life rests on is noted, and the same.
+    /// Returns the caller, validated against this view and time. Validation is skipped if it was
+    /// already done there, since its dependencies are then in the view's read set.
     pub(super) fn alive_in(&self, context: Context<'_>) -> Result<Self, TokenError> {
         if self.is_current_in(context) {
             return Ok(self.clone());
@@ -179,40 +181,40 @@ impl Caller {
         })
     }
 
-    /// Whether its entry is what this view says of it. One that has paid a use was looked at in the
-    /// view of its call, and counts that use already.
+    /// Returns whether the entry is up to date for this context. A caller that has spent a use was
+    /// validated in its request's view, and already reflects that use.
     pub(super) fn is_current_in(&self, context: Context<'_>) -> bool {
         self.paid || self.seen == Seen::of(context)
     }
 
-    /// The token.
+    /// Returns the caller's token.
     pub fn entry(&self) -> &Entry {
         &self.entry
     }
 
-    /// Its policies.
+    /// Returns the token's own policies.
     pub fn policies(&self) -> &PolicySet {
         &self.entry.record.policies
     }
 
-    /// Whether it may do everything.
+    /// Returns whether this is a root token.
     pub fn is_root(&self) -> bool {
         self.entry.record.policies.is_root()
     }
 
-    /// Whether each request spends one of its uses: see [`super::spend_use`].
+    /// Returns whether each request spends one of the token's uses. See [`super::spend_use`].
     pub fn is_use_limited(&self) -> bool {
         self.entry.record.uses_left.is_some()
     }
 
-    /// Whether this request is its last use.
+    /// Returns whether this request is the token's last use.
     pub fn is_spent(&self) -> bool {
         self.spent
     }
 }
 
-/// The living token of this id, if it may be used, from where the caller is. Unknown, expired and
-/// revoked ones, those of a disabled entity, and those that are used from elsewhere give the same error.
+/// Authenticates a token ID. Unknown, expired and revoked tokens, tokens of a disabled entity, and
+/// tokens used outside their bound CIDRs all produce the same error.
 pub fn identify(context: Context<'_>, id: &TokenId) -> Result<Caller, TokenError> {
     let entry = find(context, id)?.ok_or(TokenError::InvalidToken)?;
     if !entry.is_usable() || !entry.record.bound_cidrs.admit(context.remote) {
@@ -227,20 +229,20 @@ pub fn identify(context: Context<'_>, id: &TokenId) -> Result<Caller, TokenError
     })
 }
 
-/// The token that stands for all that descend from it where clients are counted, so that nobody gets
-/// more by making tokens: the topmost one that this one depends on, root tokens aside, or itself.
+/// Returns the token's topmost non-root ancestor, or the token itself. Per-client limits are
+/// counted against it, so that a client gains no capacity by creating child tokens.
 pub fn top_of(context: Context<'_>, entry: &Entry) -> Result<TokenHash, TokenError> {
     for hash in &entry.ancestors {
         let ancestor = live(context, hash)?;
         if let Some(ancestor) = ancestor.filter(|ancestor| !ancestor.record.policies.is_root()) {
-            // A batch token names its parent alone, and that one those above.
+            // A batch token records only its parent, which records the remaining ancestors.
             return top_of(context, &ancestor);
         }
     }
     Ok(entry.hash)
 }
 
-/// The token of this id, if it lives, stored or not.
+/// Returns the service or batch token with this ID, if it is valid.
 pub(crate) fn find(context: Context<'_>, id: &TokenId) -> Result<Option<Entry>, TokenError> {
     if id.is_batch() {
         return batch::open(context, id);
@@ -248,7 +250,7 @@ pub(crate) fn find(context: Context<'_>, id: &TokenId) -> Result<Option<Entry>, 
     live(context, &context.view.barrier().token_hash(id))
 }
 
-/// A token that was looked at before, if it lives in this view and may still be used.
+/// Validates a known token again, and returns it if it is valid and usable in this view.
 pub(super) fn again(context: Context<'_>, entry: &Entry) -> Result<Option<Entry>, TokenError> {
     let found = match entry.is_batch() {
         false => live(context, &entry.hash)?,
@@ -261,17 +263,17 @@ pub(super) fn again(context: Context<'_>, entry: &Entry) -> Result<Option<Entry>
     Ok(found.filter(Entry::is_usable))
 }
 
-/// The token of this hash, if it is stored and lives. All that the answer depends on is noted in the
-/// view, so that a transaction built on it is sent back when any of it changes: a
-/// revocation of an ancestor, too.
+/// Returns the stored token with this hash, if it is valid. Everything that the result depends on
+/// enters the read set, so a transaction built on it conflicts with any change, including the
+/// revocation of an ancestor.
 pub(crate) fn live(context: Context<'_>, hash: &TokenHash) -> Result<Option<Entry>, TokenError> {
     let view = context.view;
     let Some(row) = view.get::<Tokens>(hash)? else {
         return Ok(None);
     };
     view.note::<Tombstones>(hash);
-    // A cut needs no note of its own: it deletes the record of an ancestor, which is read
-    // below.
+    // Orphan markers need not be in the read set: writing one also deletes the ancestor's record,
+    // which is read below.
     for ancestor in &row.value.ancestors {
         view.note::<Tombstones>(ancestor);
     }
@@ -299,7 +301,7 @@ pub(crate) fn live(context: Context<'_>, hash: &TokenHash) -> Result<Option<Entr
     }))
 }
 
-/// Whether all that a token of this age depends on lives; `None`: it doesn't.
+/// Checks the ancestors of a token created at revision `created`. Returns `None` if any is invalid.
 fn supported(
     context: Context<'_>,
     ancestors: &[TokenHash],
@@ -310,7 +312,8 @@ fn supported(
         let Some(row) = context.view.get::<Tokens>(ancestor)? else {
             return Ok(None);
         };
-        // One that is younger than its descendant is another token under a chosen id.
+        // An ancestor newer than its descendant is a different token that reuses the same custom
+        // ID.
         let alive = row.create_revision < created
             && !row.value.expiry.is_past(context.now)
             && !path_killed(context, &row.value.path, row.create_revision)?;

@@ -1,5 +1,5 @@
-//! Why an operation on tokens was refused. No text here holds a token id, an accessor or
-//! anything else that a caller didn't know; a [`Denial`] holds more, for the log.
+//! Errors of token operations. Messages never contain a token ID, an accessor or anything else that
+//! the caller did not already know. A [`Denial`] holds more detail, for the log.
 
 use super::{Denial, denial::WAY_BACK};
 use crate::{
@@ -11,139 +11,141 @@ use crate::{
     types::limits::{TOKEN_ANCESTORS_MAX, TOKEN_ROLES_MAX},
 };
 
-/// Why an operation on tokens failed.
+/// An error from a token operation.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
-    /// The caller's token is unknown, expired or revoked: which of them isn't told.
+    /// The caller's token is unknown, expired or revoked. The cases are deliberately
+    /// indistinguishable.
     #[error("the token is not valid")]
     InvalidToken,
-    /// What was sent proves nothing; or it does, and gives no token to a disabled entity or at this
-    /// address: whoever guesses isn't told which.
+    /// The login credentials are wrong, or the entity is disabled, or the client's address is not
+    /// allowed. The cases are indistinguishable, so that a correct guess is not confirmed.
     #[error("invalid username or password")]
     WrongCredentials,
-    /// The token that the request is about doesn't exist (any more).
+    /// The target token does not exist or is no longer valid.
     #[error("no such token")]
     NotFound,
-    /// The role that the request is about doesn't exist.
+    /// The target role does not exist.
     #[error("no such role")]
     RoleNotFound,
-    /// No policy of the caller's grants it.
+    /// The caller's policies do not allow the action.
     #[error("{0}")]
     NotGranted(#[source] Box<Denial>),
-    /// The caller may not do that.
+    /// The caller lacks a privilege that the request needs.
     #[error(transparent)]
     PermissionDenied(#[from] Denied),
-    /// The request is wrong.
+    /// A request field is invalid.
     #[error("{field}: {problem}")]
     InvalidArgument {
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         problem: String,
     },
-    /// The request is right, but not for this token.
+    /// The request is well formed, but the token's state does not allow it.
     #[error(transparent)]
     FailedPrecondition(#[from] Precondition),
     /// The request needs a higher cluster version.
     #[error(transparent)]
     VersionTooLow(#[from] VersionTooLow),
-    /// A quota has no room for what is asked for.
+    /// The request would exceed a quota.
     #[error(transparent)]
     QuotaExceeded(#[from] Exceeded),
-    /// The state can't be read.
+    /// The state cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A value can't be sealed.
+    /// A value cannot be encrypted.
     #[error(transparent)]
     Seal(#[from] BarrierError),
 }
 
-/// What the caller may not do.
+/// A privilege that the caller lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
-    /// It needs `sudo` on its path.
-    #[error("permission denied: to {0} needs sudo; {WAY_BACK}")]
+    /// The operation, given as a verb phrase, requires `sudo` on the path.
+    #[error("permission denied: sudo is required to {0}; {WAY_BACK}")]
     NoSudo(&'static str),
-    /// Only a root token makes root tokens.
+    /// Only a root token can create root tokens.
     #[error("only a root token may create a root token; {WAY_BACK}")]
     RootOnly,
-    /// The policies of the token that is asked about must be readable.
+    /// The caller must be able to read the target token's policies.
     #[error(
-        "permission denied: to see which rules decide needs read on the policies of the token, under \
-         sys/policies/acl/"
+        "permission denied: showing the deciding rules requires read on the token's \
+         policies under sys/policies/acl/"
     )]
     NoPolicyRead,
-    /// A child can't have more rights than its parent.
-    #[error("the policies of a child token must be among those of its parent")]
+    /// A child cannot have more permissions than its parent.
+    #[error("a child token's policies must be a subset of its parent's")]
     PoliciesNotSubset,
 }
 
-/// What stands in the way.
+/// A condition that prevents a token operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Precondition {
-    /// The parent's uses are limited.
-    #[error("a token with a limited number of uses can't create tokens")]
+    /// The parent has a use limit.
+    #[error("tokens with a use limit cannot create tokens")]
     UseLimitedParent,
-    /// The tree is too deep.
-    #[error("a token has at most {TOKEN_ANCESTORS_MAX} ancestors")]
+    /// The token tree is too deep.
+    #[error("a token cannot have more than {TOKEN_ANCESTORS_MAX} ancestors")]
     TooDeep,
-    /// A root token that ends would make one that doesn't.
-    #[error("a root token that expires can't create a token that never does")]
+    /// An expiring root token tried to create a non-expiring token.
+    #[error("an expiring root token cannot create a non-expiring token")]
     ExpiringRootParent,
-    /// Root tokens without end, and tokens that were made so.
+    /// The token never expires, or was created as non-renewable.
     #[error("the token is not renewable")]
     NotRenewable,
-    /// Nothing left to give.
-    #[error("the token has reached its longest life")]
+    /// The token cannot be extended further.
+    #[error("the token has reached its max TTL")]
     MaxTtlReached,
     /// The parent is a batch token.
-    #[error("a batch token can't create tokens")]
+    #[error("batch tokens cannot create tokens")]
     BatchParent,
-    /// It is stored nowhere.
-    #[error("a batch token can't be renewed: it ends when it was made to end")]
+    /// A batch token has no stored record to update.
+    #[error("batch tokens cannot be renewed: their TTL is fixed at creation")]
     BatchRenewal,
-    /// It is stored nowhere.
-    #[error("a batch token can't be revoked: it ends by itself, or with its parent")]
+    /// A batch token has no stored record to delete.
+    #[error("batch tokens cannot be revoked directly: they are valid until they expire or their \
+         parent is revoked")]
     BatchRevocation,
-    /// The token was to be made with a role that doesn't exist, or was and it doesn't any more.
+    /// The requested role does not exist, or the token's role has been deleted.
     #[error("the token's role does not exist")]
     NoRole,
-    /// The auth method doesn't know the user any more, or isn't mounted any more.
-    #[error("who logged in for this token is gone, or their auth method is: it can't be renewed")]
+    /// The token's user was deleted, or its auth method was disabled.
+    #[error("the token cannot be renewed: its user or auth method no longer exists")]
     NoLogin,
-    /// A token keeps its policies.
+    /// The auth method now assigns different policies, and a token's policies cannot change.
     #[error("policies have changed, not renewing: log in again")]
     PoliciesChanged,
-    /// The table is full.
-    #[error("a cluster has at most {TOKEN_ROLES_MAX} token roles")]
+    /// The limit on the number of roles has been reached.
+    #[error("a cluster cannot have more than {TOKEN_ROLES_MAX} token roles")]
     TooManyRoles,
-    /// Its last use is this one.
-    #[error("the token is at its last use")]
+    /// This request is the token's last use.
+    #[error("the token is on its last use")]
     LastUse,
 }
 
-/// The classes of errors, which adapters turn into status codes.
+/// Error categories, which the API adapters map to status codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// No valid token.
+    /// The caller has no valid token.
     Unauthenticated,
-    /// Not allowed.
+    /// The caller is not authorized.
     PermissionDenied,
-    /// Not there.
+    /// The object does not exist.
     NotFound,
-    /// There already.
+    /// The object already exists.
     AlreadyExists,
-    /// A mistake in the request.
+    /// The request is invalid.
     InvalidArgument,
-    /// Not in this state.
+    /// The current state does not allow the request.
     FailedPrecondition,
-    /// Nothing left to give.
+    /// A quota or limit is exhausted.
     ResourceExhausted,
-    /// Not built.
+    /// The feature is not implemented.
     Unimplemented,
-    /// Another system can't be asked at the moment.
+    /// An external system is temporarily unavailable.
     Unavailable,
-    /// Reading or sealing failed.
+    /// A read or an encryption failed.
     Storage,
 }
 
@@ -155,7 +157,7 @@ impl TokenError {
         }
     }
 
-    /// Its class.
+    /// Returns the error's category.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::InvalidToken => ErrorKind::Unauthenticated,
@@ -168,7 +170,7 @@ impl TokenError {
         }
     }
 
-    /// A stable code for programs.
+    /// Returns a stable, machine-readable error code.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::InvalidToken => "INVALID_TOKEN",

@@ -1,5 +1,5 @@
-//! What the expiration manager does with rows that are due. Expiry is judged at every use
-//! already: this only clears away, and an old row never ends what was renewed.
+//! Deletes expired records for the expiration manager. Expiry is already enforced on every use, so
+//! this is only garbage collection. A stale index row never expires a renewed record.
 
 use super::{Context, Plan, TokenError, revoke::end_expired};
 use crate::{
@@ -12,23 +12,23 @@ use crate::{
     types::{Expiry, UnixMillis, limits::CLEANUP_ROWS_MAX},
 };
 
-/// What was cleared away.
+/// The number of records deleted in one expiration step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expired {
-    /// Tokens that ended.
+    /// Expired tokens.
     pub tokens: usize,
-    /// Leases that ended.
+    /// Expired leases.
     pub leases: usize,
-    /// Of these leases, those with a credential in another system.
+    /// Those of the expired leases that have an external credential.
     pub credentials: usize,
-    /// Answers to request ids that ended.
+    /// Expired idempotency records.
     pub dedupes: usize,
-    /// Rows that a renewal or a revocation had left behind.
+    /// Stale index rows left by a renewal or revocation.
     pub stale: usize,
 }
 
-/// The rows that are due at `now`, from `cursor` on, at most `limit` of them. They don't
-/// count as read: what clears one away looks at its record.
+/// Returns up to `limit` index rows that are due at `now`, starting at `cursor`. They do not enter
+/// the read set, because [`expire`] checks each row's record.
 pub fn due(
     view: &View<'_>,
     cursor: &DueCursor,
@@ -42,16 +42,15 @@ pub fn due(
     Ok(rows.into_iter().map(|row| row.key).collect())
 }
 
-/// When the first row from `cursor` on is due; `None` if there is none.
+/// Returns when the first row at or after `cursor` is due, or `None` if there is none.
 pub fn next_due(view: &View<'_>, cursor: &DueCursor) -> Result<Option<UnixMillis>, ReadError> {
     let rows = view.peek::<TimeIndex>(TimeIndex::range_from(cursor), 1)?;
     Ok(rows.first().map(|row| row.key.at))
 }
 
-/// Replaces what the deletion of single rows left at the head of the index by one deleted
-/// range, so that whoever reads from the beginning passes it at once: from `from` on up to the first
-/// row that is still there, or to what ends at `end`. A row that is written in there meanwhile sends the
-/// transaction back.
+/// Covers the individually deleted rows at the head of the index with one range deletion, so that a
+/// scan from the start skips them quickly. The range runs from `from` to the first remaining row,
+/// or at most to the time `end`. A concurrent write into it causes a conflict.
 pub fn trim(view: &View<'_>, from: &DueCursor, end: UnixMillis) -> Result<Txn, ReadError> {
     let (start, end) = TimeIndex::range_before(from, end);
     let first = view.scan::<TimeIndex>((start.clone(), end.clone()), 1)?;
@@ -65,7 +64,7 @@ pub fn trim(view: &View<'_>, from: &DueCursor, end: UnixMillis) -> Result<Txn, R
     Ok(txn)
 }
 
-/// Clears away what these rows stand for. Rows that aren't due are left alone.
+/// Deletes the records that these index rows refer to. Rows that are not due are skipped.
 pub fn expire(
     context: Context<'_>,
     rows: &[Due],
@@ -90,7 +89,7 @@ pub fn expire(
             },
             DueKind::Lease(key) => match context.view.get::<Leases>(key)? {
                 Some(row) if row.value.expires == due.at => {
-                    // A prefix may have ended it before its time did.
+                    // A prefix revocation may have terminated the lease before it expired.
                     let kind = match context.revocations.kill_lease(key, row.create_revision) {
                         true => EventKind::Revoked,
                         false => EventKind::Expired,

@@ -1,5 +1,4 @@
-//! Listing tokens: who has which, a bounded page at a time. Batch tokens are stored nowhere, and so
-//! aren't listed. It writes nothing.
+//! Lists tokens in bounded pages. Batch tokens are not stored, so they are not listed. Read-only.
 
 use super::{ListTokens, Permit, TokenError, TokenInfo, entry::live};
 use crate::{
@@ -11,18 +10,18 @@ use crate::{
     },
 };
 
-/// Which tokens are listed: those that are all of this. What isn't named doesn't matter.
+/// Criteria for listing tokens. A token must match all fields that are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// Made with this role.
+    /// The token was created with this role.
     pub role: Option<RoleName>,
-    /// Has this policy by name.
+    /// The token has this policy.
     pub policy: Option<PolicyName>,
-    /// Its display name begins so.
+    /// The token's display name starts with this prefix.
     pub name_prefix: String,
-    /// Whether it has no parent.
+    /// Whether the token is an orphan.
     pub orphan: Option<bool>,
-    /// Ends before this.
+    /// The token expires before this time.
     pub ends_before: Option<UnixMillis>,
 }
 
@@ -40,18 +39,18 @@ impl Filter {
     }
 }
 
-/// A page of a listing.
+/// A page of tokens.
 #[derive(Clone, Debug)]
 pub struct Listing {
-    /// The tokens of this page that live, in storage order. There may be none on a page
-    /// that isn't the last.
+    /// The valid tokens on this page, in storage order. A page can be empty even if it is not the
+    /// last.
     pub tokens: Vec<TokenInfo>,
-    /// Where the next page begins; `None` after the last.
+    /// Cursor for the next page, or `None` on the last page.
     pub next: Option<AccessorHash>,
 }
 
-/// Lists tokens, a page at a time: those after `after`, at most `limit` of them. A page looks at a
-/// bounded number of tokens, however few of them are listed.
+/// Returns a page of up to `limit` tokens after `after`. The number of tokens scanned per page is
+/// bounded, however few of them match.
 pub fn list(
     permit: &Permit<'_, ListTokens>,
     filter: &Filter,
@@ -66,7 +65,7 @@ pub fn list(
     }
     let (mut tokens, mut looked_at) = (Vec::new(), 0);
     loop {
-        // No more than may still be listed: so that no row is looked at and left out.
+        // Read no more rows than still fit, so that no scanned token is dropped from the page.
         let rows = limit - tokens.len();
         let found = context
             .view

@@ -1,5 +1,5 @@
-//! Logins: an auth method has found out who somebody is, and says what the token is to be. It is asked again
-//! when that is renewed.
+//! Issues tokens for logins. The auth method verifies the identity and supplies the token's
+//! settings, and is consulted again on each renewal.
 
 use std::num::NonZeroU32;
 
@@ -17,37 +17,38 @@ use crate::{
     types::{Accessor, Cidrs, DisplayName, Meta, PolicySet, Secret, Ttl, TtlRequest},
 };
 
-/// What the token of a login is to be. Where nothing is said, the mount and the system decide; a time of
-/// zero says nothing.
+/// The settings for a login's token. Unset values and zero durations fall back to the mount's and
+/// the system's settings.
 #[derive(Clone, Debug)]
 pub struct TokenParams {
-    /// Its name for listings, behind that of the mount; empty: that alone.
+    /// The display name, appended to the mount's name. If empty, only the mount's name is used.
     pub display_name: String,
-    /// What it may do. Never root.
+    /// The token's policies. Must not include `root`.
     pub policies: PolicySet,
-    /// Whether `default` isn't added to them.
+    /// Whether to omit the `default` policy.
     pub no_default_policy: bool,
-    /// How long it lives.
+    /// The initial TTL.
     pub ttl: Option<Ttl>,
-    /// How long it lives at most, renewals included, unless it is periodic.
+    /// The maximum lifetime, including renewals. Does not apply to periodic tokens.
     pub max_ttl: Option<Ttl>,
-    /// The same for periodic ones, too.
+    /// A hard limit on the lifetime, which also applies to periodic tokens.
     pub explicit_max_ttl: Option<Ttl>,
-    /// Makes it periodic: each renewal gives it this long.
+    /// If set, the token is periodic, and each renewal grants this TTL.
     pub period: Option<Ttl>,
-    /// How often it can be used; `None`: without limit.
+    /// The use limit. `None` means unlimited.
     pub num_uses: Option<NonZeroU32>,
-    /// Its kind, if the mount leaves a choice.
+    /// The token type, if the mount allows a choice.
     pub token_type: Option<TokenType>,
-    /// Networks that it may be used from, and got from.
+    /// Networks from which the token may be obtained and used.
     pub bound_cidrs: Cidrs,
-    /// Whether it may be got from elsewhere, too: somebody logs in for another machine.
+    /// Whether the login may come from outside `bound_cidrs`, for clients that log in on behalf of
+    /// another machine.
     pub given_anywhere: bool,
-    /// What there is to say of the token.
+    /// The token's metadata.
     pub meta: Meta,
-    /// What there is to say of who logged in: templates of policies know it as the alias's metadata.
+    /// The entity alias's metadata, which policy templates can refer to.
     pub alias_meta: Meta,
-    /// Whether it can be renewed.
+    /// Whether the token can be renewed.
     pub renewable: bool,
 }
 
@@ -83,13 +84,14 @@ fn source_path(path: &str, alias: &str) -> String {
     }
 }
 
-/// Makes a token for somebody whom the auth method at `mount` calls `alias`, by a request to this path. It
-/// has no parent, and belongs to the entity of that alias, which is made if there is none. `renewal` is for
-/// the auth method, when the token is renewed.
+/// Issues an orphan token for the user that the auth method at `mount` identified as `alias`,
+/// through a request to `path`. The token belongs to the alias's entity, which is created if
+/// necessary. `renewal` is passed back to the auth method when the token is renewed.
 ///
 /// # Errors
-/// The entity is disabled, or the caller's address isn't among those of the terms: this comes first, so that
-/// no other refusal tells that the proof was right. Or the terms are wrong, or the state can't be read.
+/// Fails if the entity is disabled or the client's address is outside the bound CIDRs. These are
+/// checked first, so that no other error reveals that the credentials were correct. Also fails if
+/// the settings are invalid or the state cannot be read.
 pub fn login(
     context: Context<'_>,
     mount: &MountRecord,
@@ -109,7 +111,7 @@ pub fn login(
     let kind = kind_of(terms.token_type, mount.token_type);
     let is_service = kind == TokenType::Service;
     if terms.num_uses.is_some() && !is_service {
-        return Err(TokenError::argument("num_uses", "a batch token has none"));
+        return Err(TokenError::argument("num_uses", "batch tokens cannot have a use limit"));
     }
     let policies = policies(&terms)?;
     let asked = RequestedTtls {
@@ -150,13 +152,13 @@ pub fn login(
     Ok(Plan { txn, ..made })
 }
 
-/// The policies of the token: `default` among them, unless that isn't wanted.
+/// Returns the token's policies, adding `default` unless it is to be omitted.
 fn policies(terms: &TokenParams) -> Result<PolicySet, TokenError> {
     let policies = terms.policies.clone();
     if policies.is_root() {
         return Err(TokenError::argument(
             "policies",
-            "a login gives no root token",
+            "auth methods cannot issue root tokens",
         ));
     }
     check_assignable(&policies)?;
@@ -167,21 +169,22 @@ fn policies(terms: &TokenParams) -> Result<PolicySet, TokenError> {
     policies.map_err(|error| TokenError::argument("policies", error))
 }
 
-/// The bounds of lifetimes: those of the mount, and the maximum that the auth method names.
+/// Returns the mount's default and max TTLs, capped at the auth method's maximum.
 fn bounds(context: Context<'_>, mount: &MountRecord, max: Option<Ttl>) -> TtlConfig {
     mount.bounds(context.ttl).at_most(TtlRequest::new(max))
 }
 
-/// The login that made the token which is to be renewed: its auth method must be asked before. `None`: none
-/// did.
+/// Returns the login that issued the token to be renewed, if any. Its auth method must be consulted
+/// before the renewal.
 pub fn login_of(permit: &Permit<'_, Renew>) -> Result<Option<LoginRecord>, TokenError> {
     let found = resolve(permit.context, &permit.caller, &permit.action.0)?;
     let (entry, _) = found.ok_or(TokenError::NotFound)?;
     Ok(entry.record.login)
 }
 
-/// What a renewal of a login's token is judged by: the bounds, and its record with the times that hold now.
-/// `verdict` is what its auth method says of it; nothing, if there is no such user any more.
+/// Returns the TTL limits for renewing a login's token, and its record with the auth method's
+/// current TTLs. `current_params` is the auth method's result, or `None` if the user no longer
+/// exists.
 pub(super) fn renewed(
     context: Context<'_>,
     record: &TokenRecord,
@@ -194,7 +197,7 @@ pub(super) fn renewed(
     let (Some(mount), Some(terms)) = (mount, verdict) else {
         return Err(Precondition::NoLogin.into());
     };
-    // `default` isn't theirs alone.
+    // Ignore `default`, which may have been added at login.
     if terms.policies.without_default() != record.policies.clone().without_default() {
         return Err(Precondition::PoliciesChanged.into());
     }

@@ -1,4 +1,4 @@
-//! What a token looks like to those who may see it. It writes nothing.
+//! Token lookup. Read-only.
 
 use super::{
     Caller, Context, Entry, Lookup, Permit, Target, TokenError, TokenType,
@@ -12,52 +12,53 @@ use crate::{
     },
 };
 
-/// A token as it is shown.
+/// The details of a token, as returned to callers.
 #[derive(Clone, Debug)]
 pub struct TokenInfo {
-    /// The id, if the caller knew it already.
+    /// The token ID, only if the caller already knew it.
     pub id: Option<TokenId>,
-    /// Handle for those who manage it; a batch token has none.
+    /// The token's accessor. A batch token has none.
     pub accessor: Option<Accessor>,
-    /// Its kind.
+    /// The token's type.
     pub kind: TokenType,
-    /// When it was made (and issued).
+    /// When the token was created, which is also its issue time.
     pub creation_time: UnixMillis,
-    /// What it was granted then; `None`: without end.
+    /// The TTL at creation. `None` for a non-expiring token.
     pub creation_ttl: Option<Ttl>,
-    /// Name for listings.
+    /// The name shown in listings.
     pub display_name: DisplayName,
-    /// When it ends by itself.
+    /// When the token expires.
     pub expiry: Expiry,
-    /// The longest life that its maker allows.
+    /// A hard limit on the token's lifetime, set at creation.
     pub explicit_max_ttl: Option<Ttl>,
-    /// When it was renewed last.
+    /// When the token was last renewed.
     pub last_renewal: Option<UnixMillis>,
-    /// Free-form data of its maker.
+    /// Arbitrary metadata supplied at creation.
     pub meta: Meta,
-    /// As Vault and OpenBao show it: 0 is unlimited, -1 is the last use while it is served.
+    /// Remaining uses, as in Vault and OpenBao: 0 means unlimited, and -1 means that the last use
+    /// is being served.
     pub num_uses: i64,
-    /// Whether it depends on no other token.
+    /// Whether the token depends on no other token.
     pub orphan: bool,
-    /// Accessor of the token that it depends on directly, where it was looked up.
+    /// Accessor of the token's parent, if it was looked up.
     pub parent: Option<Accessor>,
-    /// The request path that made it.
+    /// The source path: the request path that issued the token.
     pub path: String,
-    /// Each renewal gives it this long.
+    /// For a periodic token, the TTL that each renewal grants.
     pub period: Option<Ttl>,
-    /// What it may do.
+    /// The token's own policies.
     pub policies: PolicySet,
-    /// Whether it can be renewed.
+    /// Whether the token can be renewed.
     pub renewable: bool,
-    /// Whole seconds left; `None`: without end.
+    /// Remaining TTL in whole seconds. `None` for a non-expiring token.
     pub ttl: Option<Ttl>,
-    /// The role that it was made with.
+    /// The role that the token was created with.
     pub role: Option<RoleName>,
-    /// Networks that it may be used from.
+    /// Networks from which the token may be used.
     pub bound_cidrs: Cidrs,
-    /// The entity that it belongs to.
+    /// The token's entity.
     pub entity: Option<EntityId>,
-    /// What that lets it do beside its own policies.
+    /// Additional policies from the token's entity.
     pub identity_policies: PolicySet,
 }
 
@@ -90,7 +91,7 @@ impl TokenInfo {
         }
     }
 
-    /// The caller as it sees itself.
+    /// Returns the details of the caller's own token.
     pub fn of_caller(caller: &Caller, now: UnixMillis) -> Self {
         let info = Self::new(&caller.entry, Some(TokenId::clone(&caller.id)), now);
         if caller.spent {
@@ -104,7 +105,7 @@ impl TokenInfo {
     }
 }
 
-/// Shows one token.
+/// Looks up one token.
 pub fn lookup(permit: &Permit<'_, Lookup>) -> Result<TokenInfo, TokenError> {
     let context = permit.context;
     if let Target::Caller = permit.action.0 {
@@ -119,10 +120,10 @@ pub fn lookup(permit: &Permit<'_, Lookup>) -> Result<TokenInfo, TokenError> {
     Ok(TokenInfo::new(&entry, id, context.now))
 }
 
-/// The living token that a request is about.
+/// Returns the valid token that a request targets.
 ///
 /// # Errors
-/// There is no such token, or the state can't be read.
+/// Fails if there is no such token or the state cannot be read.
 pub(crate) fn lookup_target<A>(
     permit: &Permit<'_, A>,
     target: &Target,
@@ -131,7 +132,7 @@ pub(crate) fn lookup_target<A>(
     Ok(found.ok_or(TokenError::NotFound)?.0)
 }
 
-/// The living token that a request is about, and its id if the caller knows it.
+/// Returns the valid token that a request targets, and its ID if the caller knows it.
 pub(super) fn resolve(
     context: Context<'_>,
     caller: &Caller,
@@ -146,7 +147,7 @@ pub(super) fn resolve(
         }
         Target::Id(id) => (barrier.token_hash(id), Some(id.clone())),
         Target::Accessor(accessor) => {
-            // One that has paid knows itself better than the rows do.
+            // If the caller has just spent a use, its entry is newer than the stored row.
             if caller.paid && caller.entry.record.accessor.as_ref() == Some(accessor) {
                 return Ok(Some((Entry::clone(&caller.entry), None)));
             }

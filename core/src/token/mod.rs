@@ -1,11 +1,10 @@
-//! The rules of tokens, as pure functions: a [`Context`] (what is stored, what is revoked,
-//! what time it is) and a [`Permit`] go in, a [`Plan`] comes out. Nothing here commits,
-//! waits or keeps anything.
+//! Token rules, as pure functions from a [`Context`] (state, revocations and time) and a [`Permit`]
+//! to a [`Plan`]. Nothing here commits, blocks or holds state.
 //!
-//! A stored token lives if its record exists, its expiry isn't past, no tombstone lies on it or on
-//! an ancestor, and all of its ancestors live, and nothing that was made at its path was revoked since. A batch token
-//! holds its own record, and lives until its end and while its parent does. [`identify`] decides
-//! that, at every use.
+//! A service token is valid if its record exists, it has not expired, no tombstone revokes it or an
+//! ancestor, all its ancestors are valid, and its source path has not been revoked since it was
+//! issued. A batch token carries its own record, and is valid until it expires or its parent
+//! terminates. [`identify`] checks this on every use.
 
 mod authorize;
 mod batch;
@@ -78,34 +77,35 @@ use crate::{
     types::{Ttl, UnixMillis},
 };
 
-/// What the rules judge by.
+/// The inputs against which a request is authorized and planned.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
-    /// What is stored.
+    /// The stored state.
     pub view: &'a View<'a>,
     /// Pending tombstones and orphan markers, at least as new as the view.
     pub revocations: &'a Revocations,
-    /// The bounds of lifetimes.
+    /// The system's default and max TTLs.
     pub ttl: &'a TtlConfig,
-    /// What was compiled or decoded before.
+    /// Cached compiled policies and decoded records.
     pub cache: &'a Cache,
     /// Cluster time.
     pub now: UnixMillis,
-    /// What the caller asks with: what rules on parameters judge.
+    /// The request's parameters, for policies with parameter constraints.
     pub sent: &'a dyn RequestParameters,
-    /// Where the caller calls from, if that is known: what its token may be bound to.
+    /// The client's address, if known, for tokens that are bound to CIDRs.
     pub remote: Option<IpAddr>,
-    /// For how long the answer is to be wrapped, if it is: a policy may demand that.
+    /// The TTL of the wrapping token, if the response is to be wrapped. A policy may require
+    /// wrapping.
     pub wrap_ttl: Option<Ttl>,
 }
 
-/// What to commit, and what to answer once it is. The reads that it rests on are in the
-/// view.
+/// A transaction to commit, and the response to return once it has committed. The view holds its
+/// read set.
 #[derive(Debug)]
 pub struct Plan<T> {
-    /// The writes; there may be none.
+    /// The writes, which may be empty.
     pub txn: Txn,
-    /// The answer.
+    /// The response.
     pub response: T,
 }
 

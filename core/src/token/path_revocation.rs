@@ -1,10 +1,13 @@
-//! Revocation by source path: all tokens that were made under a path end in one commit, with all
-//! that descends from them; those that are made there later live. What it leaves on disk is
-//! cleared away in bounded steps, the leases of batch tokens among it. Its tombstone stays longer than a
-//! batch token lives at most: those are stored nowhere, and must not come back to life.
+//! Revocation by source path. One commit revokes all tokens issued under a path, and their
+//! descendants. Tokens issued there later are valid.
 //!
-//! There may be any number of these tombstones: none is in memory. A token is judged by those on its
-//! path and above it, which are looked up, and only if it is as old as the last one of all.
+//! Cleanup deletes the records in bounded steps, including the leases of batch tokens. The
+//! tombstone is retained for longer than a batch token's max TTL, because batch tokens are not
+//! stored and would otherwise become valid again.
+//!
+//! The number of path tombstones is unlimited, so they are not held in memory. Validation reads
+//! those on a token's path and its parents, and only if the token is no newer than the latest path
+//! revocation.
 
 use super::{
     Context, Entry, Plan, TokenError,
@@ -25,17 +28,17 @@ use crate::{
     },
 };
 
-/// First segment of the paths that make tokens.
+/// First segment of every path that issues tokens.
 const AUTH: &str = "auth";
 
-/// Whether tokens are made under a path.
+/// Returns whether tokens can be issued under a path.
 pub(crate) fn makes_tokens(path: &Path) -> bool {
     path.segments().next() == Some(AUTH)
 }
 
-/// Whether a token of this age that was made at `path` was revoked by that path. The view notes
-/// that it rests on it. The root tokens of init and generate-root are made by no request to a path:
-/// what revokes everybody leaves those who clean up behind it.
+/// Returns whether a path tombstone revokes a token issued at `path` at revision `created`. The
+/// tombstone keys enter the read set. Root tokens from init and generate-root are exempt, so that
+/// operators keep access after revoking everyone else.
 pub(super) fn path_killed(
     context: Context<'_>,
     path: &str,
@@ -45,10 +48,10 @@ pub(super) fn path_killed(
         return Ok(false);
     }
     let view = context.view;
-    // There is nothing to look up for what is younger than the last revocation of any path.
+    // A token newer than the latest path revocation needs no lookups.
     let may_be = context.revocations.may_kill_by_path(created);
     for chain in view.barrier().name_chain(path.split('/')).prefixes() {
-        // These rows alone: who revokes other paths sends nobody back.
+        // Depend only on these rows, so that revocations of other paths cause no conflict.
         view.note::<TokenPathTombstones>(&chain);
         if may_be {
             let tombstone = view.peek_revision::<TokenPathTombstones>(&chain)?;
@@ -60,7 +63,7 @@ pub(super) fn path_killed(
     Ok(false)
 }
 
-/// Adds the revocation of all tokens that were made under `path` to a transaction.
+/// Adds the revocation of all tokens issued under `path` to a transaction.
 pub(crate) fn revoke_path(
     context: Context<'_>,
     txn: &mut Txn,
@@ -68,8 +71,8 @@ pub(crate) fn revoke_path(
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     let (view, barrier) = (context.view, context.view.barrier());
-    // It says all that those on longer paths say. A deleted range costs every later read: there is
-    // none without need.
+    // This tombstone supersedes those on longer paths. Delete them only if any exist, because a
+    // range deletion slows every later read.
     let (_, end) = range_of::<TokenPathTombstones>(path.as_bytes());
     let longer = (successor(&key_of::<TokenPathTombstones>(path)), end);
     if !view
@@ -85,9 +88,9 @@ pub(crate) fn revoke_path(
     Ok(())
 }
 
-/// Looks at the next `limit` revoked paths behind `after`, and has those cleaned up once more, with
-/// their tombstones, that have been kept long enough. Says which was the last; `None` when there was
-/// none.
+/// Checks the next `limit` path tombstones after `after`, and queues those past their retention
+/// time for a final cleanup, which deletes them. Responds with the last path checked, or `None` if
+/// there was none.
 pub fn look_at_old_paths(
     context: Context<'_>,
     after: Option<&NameChain>,
@@ -95,7 +98,7 @@ pub fn look_at_old_paths(
 ) -> Result<Plan<Option<NameChain>>, TokenError> {
     let (view, mut txn) = (context.view, Txn::default());
     let (_, end) = range_of::<TokenPathTombstones>(&[]);
-    // Behind the row of no segments, which stays.
+    // Skip the row with the empty key, which is never deleted.
     let after = after.cloned().unwrap_or_default();
     let start = successor(&key_of::<TokenPathTombstones>(&after));
     let rows = view.peek::<TokenPathTombstones>((start, end), limit)?;
@@ -115,24 +118,24 @@ fn kept_until(tombstone: &Row<TokenPathTombstones>) -> UnixMillis {
     tombstone.value.saturating_add_ms(keep_ms)
 }
 
-/// Where a clean-up stands, from one step to the next. It is only a shortcut: a new one may be
-/// begun at any time.
+/// Position of a path cleanup between steps. It is only an optimization: cleanup can restart from
+/// the default cursor at any time.
 #[derive(Clone, Debug, Default)]
 pub struct PathCursor {
-    /// The tombstone that this pass is about.
+    /// Revision of the tombstone that this pass cleans up.
     revision: u64,
-    /// The row that was dealt with last.
+    /// The last row visited.
     place: Place,
-    /// Whether this pass has found something.
+    /// Whether this pass has found a revoked record.
     found: bool,
 }
 
-/// Behind which row a pass goes on.
+/// The phase of a pass, and the last row visited in it.
 #[derive(Clone, Debug)]
 enum Place {
-    /// Of the tokens that are stored, which come first.
+    /// Stored tokens, which are processed first.
     Tokens(Option<NameChain>),
-    /// Of the leases of batch tokens.
+    /// Leases of batch tokens.
     Leases(Option<(NameChain, NameChain)>),
 }
 
@@ -142,17 +145,18 @@ impl Default for Place {
     }
 }
 
-/// What comes after a step.
+/// Progress of a path cleanup after a step.
 #[derive(Clone, Debug)]
 pub enum PathProgress {
-    /// More steps, from here.
+    /// Continue from this cursor.
     More(PathCursor),
-    /// Nothing: no token is left under the tombstone, which stays as long as batch tokens may live.
+    /// No revoked token remains. The tombstone is retained while batch tokens may still be
+    /// unexpired.
     Done,
 }
 
-/// One step behind the tombstone of a path, over `limit` rows at most. Tokens that are made under the
-/// path, which live, don't send it back.
+/// Plans one cleanup step for a path tombstone, visiting at most `limit` rows. New tokens under the
+/// path are valid and do not conflict with the step.
 pub fn clean_up_path(
     context: Context<'_>,
     path: &NameChain,
@@ -162,7 +166,7 @@ pub fn clean_up_path(
 ) -> Result<Plan<PathProgress>, TokenError> {
     let mut txn = Txn::default();
     let Some(row) = context.view.get::<TokenPathTombstones>(path)? else {
-        // That of a shorter path has taken its place.
+        // A tombstone on a shorter path has superseded this one.
         txn.delete::<CleanupQueue>(&CleanupTask::Path(path.clone()));
         return Ok(Plan {
             txn,
@@ -197,7 +201,7 @@ pub fn clean_up_path(
     cursor.found |= found;
     let response = match (next, cursor.found) {
         (Some(place), _) => PathProgress::More(PathCursor { place, ..cursor }),
-        // A second look, in a new pass: nothing may be left when the tombstone goes.
+        // Verify with another pass: nothing may remain when the tombstone is deleted.
         (None, true) => PathProgress::More(PathCursor::default()),
         (None, false) => {
             txn.delete::<CleanupQueue>(&CleanupTask::Path(path.clone()));
@@ -210,7 +214,7 @@ pub fn clean_up_path(
     Ok(Plan { txn, response })
 }
 
-/// What one step is about.
+/// The parameters of one cleanup step.
 struct Step<'a> {
     context: Context<'a>,
     path: &'a NameChain,
@@ -219,8 +223,8 @@ struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Ends the next stored tokens under the path that the tombstone kills. Says which row was the
-    /// last, if there was one, and whether any was ended.
+    /// Revokes the next stored tokens that the path tombstone covers. Returns the last row visited,
+    /// if any, and whether any token was revoked.
     fn end_tokens(
         &self,
         txn: &mut Txn,
@@ -241,7 +245,7 @@ impl Step<'_> {
             let Some(token) = token.filter(|token| token.value.path != ROOT_PATH) else {
                 continue;
             };
-            // Who revokes it meanwhile tells its end.
+            // Conflict with a concurrent revocation, which emits the token's event itself.
             view.note::<Tombstones>(&hash);
             let created = token.create_revision;
             let dead_anyway = context.revocations.kill(&hash, &[], created);

@@ -1,4 +1,4 @@
-//! Renewal: another end for a living token, counted from now. It never revives one.
+//! Token renewal. The new expiry time is measured from now. A terminated token is never revived.
 
 use super::{
     Context, Permit, Plan, Precondition, Renew, TokenError, TokenInfo,
@@ -17,13 +17,14 @@ use crate::{
 /// A renewed token.
 #[derive(Clone, Debug)]
 pub struct Renewed {
-    /// The token, with its new end.
+    /// The token, with its new expiry time.
     pub info: TokenInfo,
-    /// What was given otherwise than it was asked for.
+    /// Warnings about differences between the request and the renewal.
     pub warnings: Vec<String>,
 }
 
-/// Renews a token. `verdict` is what its auth method says of it now, if a [login](super::login_of) made it.
+/// Renews a token. If a [login](super::login_to_renew) issued it, `current_params` holds the auth
+/// method's current settings for it.
 pub fn renew(
     permit: &Permit<'_, Renew>,
     verdict: Option<TokenParams>,
@@ -66,8 +67,8 @@ pub fn renew(
     })
 }
 
-/// The record with the period and the maximum that its role gives now: a role is live. One that is
-/// gone renews nothing.
+/// Returns the record with its role's current period and explicit max TTL applied. Fails if the
+/// role has been deleted.
 fn with_role(context: Context<'_>, record: &TokenRecord) -> Result<TokenRecord, TokenError> {
     let mut record = record.clone();
     if let Some(name) = &record.role {

@@ -1,10 +1,11 @@
-//! Pending tombstones, of tokens and of prefixes, and orphan markers, in memory, and when the last
-//! source path was revoked. The set is maintained from applied
-//! keys and revisions alone, so that it needs no barrier key, and it must be at least as
-//! new as any view that is judged by it: newer refuses more, older would let the dead live.
+//! The in-memory set of pending token tombstones, prefix tombstones and orphan markers, and the
+//! revision of the latest source path revocation.
 //!
-//! Clones share what they have in common: apply changes one entry of a million as it changes one
-//! of ten.
+//! It is maintained only from applied keys and revisions, so it needs no barrier key. It must be at
+//! least as new as any view that it is used with: a newer set only rejects more, but an older one
+//! would accept revoked tokens.
+//!
+//! Clones share structure, so an update costs about the same with a million entries as with ten.
 
 use std::hash::Hash;
 
@@ -19,32 +20,32 @@ use crate::{
     },
 };
 
-/// Rows read at once while loading.
+/// Number of rows to read per scan while loading.
 const LOAD_ROWS: usize = 1024;
 
-/// Which tokens are revoked with their trees, which were cut out of theirs, and under which
-/// prefixes leases are revoked.
+/// The revoked token trees, the tokens revoked without their children, and the revoked lease
+/// prefixes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revocations {
     tombstones: SharedMap<TokenHash, u64>,
     markers: SharedMap<TokenHash, u64>,
     prefixes: SharedMap<NameChain, u64>,
-    /// The revision that revoked a source path last. There may be any number of those: they are
-    /// looked up in the state, for what is as old as this.
+    /// Revision of the latest source path revocation. Path tombstones are unlimited in number, so
+    /// they are read from the state, and only for tokens no newer than this.
     last_path: Option<u64>,
 }
 
-/// A key of one of the tables.
+/// A parsed key of one of the tracked tables.
 enum Entry {
     Tombstone(TokenHash),
     Marker(TokenHash),
     Prefix(NameChain),
-    /// The row that is written with every revocation of a path.
+    /// The row that is rewritten with every path revocation.
     LastPath,
 }
 
 impl Revocations {
-    /// Reads the whole set, as when a state was opened or replaced.
+    /// Loads the whole set, after a state has been opened or replaced.
     pub fn load(store: &dyn Store) -> Result<Self, StoreError> {
         let mut set = Self::default();
         for (mut start, end) in tables() {
@@ -66,12 +67,12 @@ impl Revocations {
         Ok(set)
     }
 
-    /// Whether a change of this key concerns the set.
+    /// Returns whether a change to this key affects the set.
     pub fn concerns(key: &[u8]) -> bool {
         entry(key).is_some()
     }
 
-    /// Whether the deletion of this range concerns the set.
+    /// Returns whether deleting this range affects the set.
     pub fn concerns_range(start: &[u8], end: &[u8]) -> bool {
         let last_path = last_path_key();
         tables()
@@ -80,7 +81,7 @@ impl Revocations {
             || (start <= last_path.as_ref() && last_path.as_ref() < end)
     }
 
-    /// A record was written at `revision`.
+    /// Applies a write of `key` at `revision`.
     pub fn put(&mut self, key: &[u8], revision: u64) {
         match entry(key) {
             Some(Entry::Tombstone(hash)) => self.tombstones.insert(hash, revision),
@@ -91,7 +92,7 @@ impl Revocations {
         };
     }
 
-    /// A record was deleted.
+    /// Applies a deletion of `key`.
     pub fn delete(&mut self, key: &[u8]) {
         match entry(key) {
             Some(Entry::Tombstone(hash)) => self.tombstones.remove(&hash),
@@ -102,7 +103,7 @@ impl Revocations {
         };
     }
 
-    /// All records from `start` (inclusive) to `end` (exclusive) were deleted.
+    /// Applies a deletion from `start` (inclusive) to `end` (exclusive).
     pub fn delete_range(&mut self, start: &[u8], end: &[u8]) {
         remove_range::<Tombstones>(&mut self.tombstones, start, end);
         remove_range::<OrphanMarkers>(&mut self.markers, start, end);
@@ -113,87 +114,88 @@ impl Revocations {
         }
     }
 
-    /// The pending tombstones: what clean-up has to do.
+    /// Returns the token tombstones that await cleanup.
     pub fn tombstones(&self) -> impl Iterator<Item = &TokenHash> {
         self.tombstones.iter().map(|(hash, _)| hash)
     }
 
-    /// How many of them there are.
+    /// Returns the number of token tombstones.
     pub fn tombstones_len(&self) -> usize {
         self.tombstones.len()
     }
 
-    /// The orphan markers: what [`super::sweep_marker`] may remove.
+    /// Returns the orphan markers, which [`super::sweep_marker`] removes.
     pub fn markers(&self) -> impl Iterator<Item = &TokenHash> {
         self.markers.iter().map(|(hash, _)| hash)
     }
 
-    /// How many of them there are.
+    /// Returns the number of orphan markers.
     pub fn markers_len(&self) -> usize {
         self.markers.len()
     }
 
-    /// The prefixes under which leases are revoked: what
-    /// [`clean_up_prefix`](crate::lease::clean_up_prefix) has to do.
+    /// Returns the revoked lease prefixes that await
+    /// [`clean_up_prefix`](crate::lease::clean_up_prefix).
     pub fn prefixes(&self) -> impl Iterator<Item = &NameChain> {
         self.prefixes.iter().map(|(chain, _)| chain)
     }
 
-    /// How many of them there are.
+    /// Returns the number of revoked lease prefixes.
     pub fn prefixes_len(&self) -> usize {
         self.prefixes.len()
     }
 
-    /// Whether a revocation by source path may kill a token of this age.
+    /// Returns whether a path tombstone could revoke a token created at this revision.
     pub(super) fn may_kill_by_path(&self, created: u64) -> bool {
         self.last_path.is_some_and(|at| created <= at)
     }
 
-    /// The first of the pending tombstones after `after`, or else the first of all.
+    /// Returns the next token tombstone after `after`, wrapping around to the first.
     pub fn next_tombstone(&self, after: Option<&TokenHash>) -> Option<&TokenHash> {
         next(&self.tombstones, after)
     }
 
-    /// The same of the orphan markers.
+    /// Returns the next orphan marker after `after`, wrapping around to the first.
     pub fn next_marker(&self, after: Option<&TokenHash>) -> Option<&TokenHash> {
         next(&self.markers, after)
     }
 
-    /// The same of the prefixes.
+    /// Returns the next revoked prefix after `after`, wrapping around to the first.
     pub fn next_prefix(&self, after: Option<&NameChain>) -> Option<&NameChain> {
         next(&self.prefixes, after)
     }
 
-    /// The revision of a token's orphan marker.
+    /// Returns the revision of a token's orphan marker.
     pub(super) fn marker(&self, hash: &TokenHash) -> Option<u64> {
         self.markers.get(hash).copied()
     }
 
-    /// The revision of a prefix's tombstone.
+    /// Returns the revision of a prefix's tombstone.
     pub(crate) fn prefix(&self, chain: &NameChain) -> Option<u64> {
         self.prefixes.get(chain).copied()
     }
 
-    /// Whether a tombstone on a prefix kills a lease of this age. (Its token's end does, too:
-    /// that is judged by the token.)
+    /// Returns whether a prefix tombstone revokes a lease created at this revision. The lease's
+    /// token must be checked separately.
     pub(crate) fn kill_lease(&self, lease: &NameChain, created: u64) -> bool {
         let hit = |chain: NameChain| self.prefix(&chain).is_some_and(|at| created <= at);
         !self.prefixes.is_empty() && lease.prefixes().any(hit)
     }
 
-    /// The revision of a token's tombstone.
+    /// Returns the revision of a token's tombstone.
     pub(super) fn tombstone(&self, hash: &TokenHash) -> Option<u64> {
         self.tombstones.get(hash).copied()
     }
 
-    /// Whether a tombstone kills a token of this age: on itself or on what it depends on.
+    /// Returns whether a tombstone on the token or an ancestor revokes a token created at this
+    /// revision.
     pub(super) fn kill(&self, hash: &TokenHash, ancestors: &[TokenHash], created: u64) -> bool {
         let hit = |hash: &TokenHash| self.tombstones.get(hash).is_some_and(|&at| created <= at);
         hit(hash) || ancestors.iter().any(hit)
     }
 
-    /// The part of a record's ancestors that a token of this age still depends on: what
-    /// lies below the last cut.
+    /// Returns the ancestors that a token created at this revision still depends on: those below
+    /// the last one with an applicable orphan marker.
     pub(super) fn uncut<'a>(&self, ancestors: &'a [TokenHash], created: u64) -> &'a [TokenHash] {
         let cut = |hash: &TokenHash| self.markers.get(hash).is_some_and(|&at| created <= at);
         let from = ancestors.iter().rposition(cut).map_or(0, |last| last + 1);
@@ -201,7 +203,7 @@ impl Revocations {
     }
 }
 
-/// Where the tables lie that are wholly in memory.
+/// Returns the key ranges of the tables that are held entirely in memory.
 fn tables() -> [(Bytes, Bytes); 3] {
     [
         range_of::<Tombstones>(&[]),
@@ -210,12 +212,12 @@ fn tables() -> [(Bytes, Bytes); 3] {
     ]
 }
 
-/// The row of [`TokenPathTombstones`] that is written with each of them.
+/// Returns the key of the [`TokenPathTombstones`] row that is rewritten with every path tombstone.
 fn last_path_key() -> Bytes {
     key_of::<TokenPathTombstones>(&NameChain::default())
 }
 
-/// Forgets the rows of a table from `start` (inclusive) to `end` (exclusive).
+/// Removes a table's entries from `start` (inclusive) to `end` (exclusive).
 fn remove_range<T: Table<Key: Ord + Hash>>(
     rows: &mut SharedMap<T::Key, u64>,
     start: &[u8],
@@ -230,7 +232,7 @@ fn remove_range<T: Table<Key: Ord + Hash>>(
     }
 }
 
-/// What a key stands for, if it belongs to one of the tables.
+/// Parses a key, if it belongs to one of the tracked tables.
 fn entry(key: &[u8]) -> Option<Entry> {
     let (&[tag, table], rest) = key.split_first_chunk::<2>()?;
     match table {
@@ -243,7 +245,7 @@ fn entry(key: &[u8]) -> Option<Entry> {
     }
 }
 
-/// In rounds, so that a long one doesn't hold up the others.
+/// Returns the next key in round-robin order, so that one long cleanup does not starve the others.
 fn next<'a, K: Ord + Hash + Clone>(set: &'a SharedMap<K, u64>, after: Option<&K>) -> Option<&'a K> {
     let later = after.and_then(|after| set.after(after));
     later.or_else(|| set.first()).map(|(key, _)| key)

@@ -1,5 +1,5 @@
-//! Revocation: one transaction, however much descends from the token. From its commit on
-//! the whole tree is refused everywhere; what it leaves on disk, clean-up removes.
+//! Token revocation. One transaction revokes a tree of any size, which is invalid on every node
+//! once it commits. Cleanup deletes the remaining records later.
 
 use super::{
     Context, Entry, Permit, Plan, Precondition, Revoke, RevokeOrphan, Target, TokenError,
@@ -21,20 +21,20 @@ use crate::{
     },
 };
 
-/// Leases that go with their token in one transaction: one expiry step ends 256 tokens, and
-/// must stay below the size limit of a transaction.
+/// Maximum number of leases to delete in the same transaction as their token. One expiration step
+/// handles 256 tokens and must stay below the transaction size limit.
 const LEASES_ENDED_AT_ONCE: usize = 4;
 
-/// What a revocation did.
+/// The result of a token revocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Revoked {
-    /// Whether there was a token to revoke: revoking none is no error.
+    /// Whether the token existed. Revoking a missing token is not an error.
     pub found: bool,
-    /// What the caller should know.
+    /// Warnings for the caller.
     pub warnings: Vec<String>,
 }
 
-/// Revokes a token and all that descends from it, orphans excepted.
+/// Revokes a token and all its descendants, except those that were orphaned.
 pub fn revoke(
     permit: &Permit<'_, Revoke>,
     random: &mut dyn Random,
@@ -44,7 +44,7 @@ pub fn revoke(
     let mut txn = Txn::default();
     let mut warnings = Vec::new();
     let found = match resolve(context, &permit.caller, target)? {
-        // At its last use it is gone already.
+        // A caller on its last use is already being revoked.
         Some((entry, _)) if permit.caller.spent && entry.hash == permit.caller.entry.hash => true,
         Some((entry, _)) if entry.is_batch() => return Err(Precondition::BatchRevocation.into()),
         Some((entry, _)) => {
@@ -65,8 +65,8 @@ pub fn revoke(
     })
 }
 
-/// Ends a token that has expired while expiration is held after a restore: nothing else would end the credentials of its
-/// tree. False if there is no such token.
+/// Terminates an expired token while expiration is held after a restore, because nothing else would
+/// revoke the credentials in its tree. Returns `false` if there is no hold or no such token.
 fn end_held(
     context: Context<'_>,
     txn: &mut Txn,
@@ -95,7 +95,8 @@ fn end_held(
     Ok(true)
 }
 
-/// Ends the tree of a token whose time is over, and tells that, unless its end was told already.
+/// Terminates the tree of an expired token, and emits its expiry event unless it was already
+/// revoked.
 pub(super) fn end_expired(
     context: Context<'_>,
     txn: &mut Txn,
@@ -122,8 +123,8 @@ pub(super) fn end_expired(
     Ok(())
 }
 
-/// Revokes a token alone, with its leases: its children live on as orphans, with all that
-/// descends from them.
+/// Revokes a token and its leases. Its children become orphans, and they and their descendants stay
+/// valid.
 pub fn revoke_orphan(
     permit: &Permit<'_, RevokeOrphan>,
     random: &mut dyn Random,
@@ -149,10 +150,12 @@ pub fn revoke_orphan(
     })
 }
 
-/// Warns when no root token is left without this one, and its tree if that goes, too. What it looks at
-/// is bounded. That there is no warning rests on the one that is left, so that of two who end the last two
-/// at once, one is warned. A warning rests on nothing: a revocation doesn't wait for the clean-up of
-/// root tokens that have ended.
+/// Returns a warning if no root token remains after revoking this token, and its tree if
+/// `with_tree` is set. The search is bounded.
+///
+/// If another root token is found, it enters the read set, so that one of two concurrent
+/// revocations of the last two gets the warning. A warning adds nothing to the read set, so the
+/// revocation does not conflict with the cleanup of terminated root tokens.
 fn last_root(
     context: Context<'_>,
     ended: &Entry,
@@ -177,7 +180,7 @@ fn last_root(
             let goes =
                 row.key == ended.hash || (with_tree && row.value.ancestors.contains(&ended.hash));
             if row.value.policies.is_root() && !goes && live(look, &row.key)?.is_some() {
-                // Once more, to note it.
+                // Read it again through the real view, to add it to the read set.
                 live(context, &row.key)?;
                 return Ok(None);
             }
@@ -189,9 +192,9 @@ fn last_root(
     )))
 }
 
-/// Tells those who watch that a token ended, with all that depends on it.
+/// Emits the event for the termination of a token and everything that depends on it.
 pub(super) fn tell(context: Context<'_>, txn: &mut Txn, kind: EventKind, entry: &Entry) {
-    // Only a batch token has no accessor, and nothing is told of one: it has no record to end.
+    // Only batch tokens lack an accessor. They have no record, and so no events.
     let Some(accessor) = entry.record.accessor.clone() else {
         return;
     };
@@ -205,8 +208,8 @@ pub(super) fn tell(context: Context<'_>, txn: &mut Txn, kind: EventKind, entry: 
     });
 }
 
-/// Ends a token that was made at the revision `created`, its tree and their leases: a leaf without leases is deleted, anything else
-/// gets a tombstone.
+/// Revokes a token created at revision `created`, with its descendants and their leases. A leaf
+/// with few leases is deleted directly. Any other token gets a tombstone.
 pub(super) fn end_tree(
     context: Context<'_>,
     txn: &mut Txn,
@@ -224,9 +227,9 @@ pub(super) fn end_tree(
     Ok(())
 }
 
-/// Deletes the leases of a token if they are few: every tombstone is in the memory of every
-/// node until it is cleaned up, so a leaf shouldn't need one. One that is granted meanwhile
-/// sends the transaction back: the range counts as read. False when there are more.
+/// Deletes a token's leases if there are only a few, and returns `false` otherwise. This spares
+/// most leaves a tombstone, which every node holds in memory until cleanup. The range enters the
+/// read set, so a concurrent grant causes a conflict.
 fn end_few_leases(
     context: Context<'_>,
     txn: &mut Txn,
@@ -248,21 +251,21 @@ fn end_few_leases(
     Ok(true)
 }
 
-/// Whether any row lies below the token. A child that is made meanwhile sends the
-/// transaction back: the range counts as read.
+/// Returns whether the token has any child rows. The range enters the read set, so a concurrently
+/// created child causes a conflict.
 pub(super) fn has_children(view: &View<'_>, hash: &TokenHash) -> Result<bool, ReadError> {
     let first = view.scan::<TokenChildren>(range_of::<TokenChildren>(hash.as_bytes()), 1)?;
     Ok(!first.is_empty())
 }
 
-/// Whether the token has any lease. One that is granted meanwhile sends the transaction
-/// back, as above.
+/// Returns whether the token has any leases. The range enters the read set, so a concurrent grant
+/// causes a conflict.
 pub(super) fn has_leases(view: &View<'_>, hash: &TokenHash) -> Result<bool, ReadError> {
     let first = view.scan::<LeasesByToken>(range_of::<LeasesByToken>(hash.as_bytes()), 1)?;
     Ok(!first.is_empty())
 }
 
-/// Deletes all rows of a token itself, which was made at the revision `created`.
+/// Deletes the rows of a single token that was created at revision `created`.
 pub(super) fn remove(
     view: &View<'_>,
     txn: &mut Txn,

@@ -1,6 +1,6 @@
-//! Token roles: what tokens are made like by those who may use the role, whatever they may
-//! themselves. Writing, reading, deleting, listing. A role acts on the tokens that it made, too:
-//! its period and explicit maximum are read at each renewal.
+//! Writes, reads, deletes and lists token roles. A role lets its users create tokens with settings
+//! that their own token would not allow. It also affects existing tokens: its period and explicit
+//! max TTL are read on each renewal.
 
 use std::num::NonZeroU32;
 
@@ -21,9 +21,9 @@ use crate::{
     },
 };
 
-/// Handle token roles.
+/// Actions on token roles.
 pub enum ManageRoles {
-    /// Write a role; whether there is one of this name.
+    /// Write a role. The flag is set if the role already exists.
     Write(RoleName, bool),
     /// Read a role.
     Read(RoleName),
@@ -51,52 +51,52 @@ impl Action for ManageRoles {
     }
 }
 
-/// What is to become of a role; `None` leaves it as it is, and in a new role as nothing was said.
+/// An update to a role. A `None` field keeps its current value, or the default in a new role.
 #[derive(Clone, Debug, Default)]
 pub struct RoleChange {
-    /// Policies that its tokens may have, sorted, each once, as all four lists.
+    /// Policies that the role's tokens may have. All four lists are sorted and free of duplicates.
     pub allowed: Option<Vec<PolicyName>>,
-    /// Policies that they may not.
+    /// Policies that the tokens must not have.
     pub disallowed: Option<Vec<PolicyName>>,
-    /// Patterns of policies that they may have.
+    /// Glob patterns of allowed policies.
     pub allowed_globs: Option<Vec<PolicyName>>,
-    /// Patterns of policies that they may not.
+    /// Glob patterns of disallowed policies.
     pub disallowed_globs: Option<Vec<PolicyName>>,
-    /// Whether they have no parent.
+    /// Whether the tokens are orphans.
     pub orphan: Option<bool>,
-    /// Whether they can be renewed.
+    /// Whether the tokens can be renewed.
     pub renewable: Option<bool>,
-    /// What their path ends with; inner `None`: nothing.
+    /// A suffix for the tokens' source path. `Some(None)` clears it.
     pub path_suffix: Option<Option<RoleName>>,
-    /// Makes them periodic; inner `None`: not.
+    /// The period of periodic tokens. `Some(None)` clears it.
     pub period: Option<Option<Ttl>>,
-    /// Their longest life; inner `None`: as long as any token's.
+    /// A hard limit on the tokens' lifetime. `Some(None)` clears it.
     pub explicit_max_ttl: Option<Option<Ttl>>,
-    /// How often they can be used; inner `None`: without limit.
+    /// The tokens' use limit. `Some(None)` clears it.
     pub num_uses: Option<Option<NonZeroU32>>,
-    /// Networks that they may be used from.
+    /// Networks from which the tokens may be used.
     pub bound_cidrs: Option<Cidrs>,
-    /// Their kind.
+    /// The type of token to issue.
     pub token_type: Option<RoleTokenType>,
-    /// Whether they go without `default`.
+    /// Whether to omit the `default` policy.
     pub no_default_policy: Option<bool>,
 }
 
-/// The row of a role.
+/// Returns the key of a role's row.
 fn key_of_role(barrier: &Barrier, name: &RoleName) -> NameHash {
-    // No path has a segment with a control character: a role and a path of the same name look
-    // different on disk.
+    // No path segment contains a control character, so a role and a path with the same name have
+    // different hashes.
     let roles = barrier.name_hash(&NameHash::ROOT, "\0token role");
     barrier.name_hash(&roles, name.as_str())
 }
 
-/// The role of this name. The view counts it as read.
+/// Reads the named role and adds it to the read set.
 pub(super) fn load(view: &View<'_>, name: &RoleName) -> Result<Option<Row<TokenRoles>>, ReadError> {
     view.get::<TokenRoles>(&key_of_role(view.barrier(), name))
 }
 
-/// Whether a write of a role of this name changes one that is there: what policies are asked depends
-/// on it.
+/// Returns whether the role exists, which determines whether a write needs `create` or `update`.
+/// Returns `true` without reading if the caller has neither.
 pub fn role_exists(
     context: Context<'_>,
     caller: &Caller,
@@ -110,7 +110,7 @@ pub fn role_exists(
     Ok(context.view.mod_revision::<TokenRoles>(&key)?.is_some())
 }
 
-/// Writes a role, new or changed.
+/// Creates or updates a role.
 pub fn write_role(
     permit: &Permit<'_, ManageRoles>,
     name: RoleName,
@@ -170,7 +170,7 @@ fn check(role: &TokenRoleRecord) -> Result<(), TokenError> {
         ("disallowed_policies_glob", &role.disallowed_globs),
     ] {
         if names.len() > POLICIES_MAX {
-            let problem = format!("at most {POLICIES_MAX}");
+            let problem = format!("must have at most {POLICIES_MAX} entries");
             return Err(TokenError::argument(field, problem));
         }
     }
@@ -178,15 +178,15 @@ fn check(role: &TokenRoleRecord) -> Result<(), TokenError> {
         .num_uses
         .is_some_and(|uses| uses.get() > TOKEN_USES_MAX)
     {
-        let problem = format!("at most {TOKEN_USES_MAX}");
+        let problem = format!("must be at most {TOKEN_USES_MAX}");
         return Err(TokenError::argument("token_num_uses", problem));
     }
-    // A role whose every use fails is found out when it is written.
+    // Reject a role now if every attempt to use it would fail.
     if matches!(
         role.token_type,
         RoleTokenType::Batch | RoleTokenType::DefaultBatch
     ) {
-        let never = "batch tokens have none";
+        let never = "cannot be set for batch tokens";
         for (field, set) in [
             ("token_period", role.period.is_some()),
             ("token_explicit_max_ttl", role.explicit_max_ttl.is_some()),
@@ -200,7 +200,7 @@ fn check(role: &TokenRoleRecord) -> Result<(), TokenError> {
     Ok(())
 }
 
-/// Shows a role.
+/// Reads a role.
 pub fn read_role(
     permit: &Permit<'_, ManageRoles>,
     name: &RoleName,
@@ -209,8 +209,8 @@ pub fn read_role(
     row.map(|row| row.value).ok_or(TokenError::RoleNotFound)
 }
 
-/// Deletes a role. One that doesn't exist is deleted already. Its tokens live on, and can't be
-/// renewed any more.
+/// Deletes a role. Succeeds even if it does not exist. The role's tokens stay valid, but can no
+/// longer be renewed.
 pub fn delete_role(
     permit: &Permit<'_, ManageRoles>,
     name: &RoleName,
@@ -226,16 +226,16 @@ pub fn delete_role(
     Ok(Plan { txn, response: () })
 }
 
-/// A page of names.
+/// A page of role names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RoleNames {
     /// Names in storage order.
     pub names: Vec<RoleName>,
-    /// Where the next page begins; `None` after the last.
+    /// Cursor for the next page, or `None` on the last page.
     pub next: Option<NameHash>,
 }
 
-/// Lists the names, a page at a time: those after `after`, at most `limit` of them.
+/// Returns a page of up to `limit` role names after `after`.
 pub fn list_roles(
     permit: &Permit<'_, ManageRoles>,
     after: Option<&NameHash>,
@@ -248,7 +248,7 @@ pub fn list_roles(
     }
     let view = permit.context.view;
     let rows = view.scan::<TokenRoles>((start, end.clone()), limit)?;
-    // A page may be shorter than asked for where roles are large: only an empty rest tells the end.
+    // Large roles can make a page shorter than `limit`, so check whether any row follows.
     let next = match rows.last() {
         None => None,
         Some(last) => {

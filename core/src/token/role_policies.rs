@@ -1,5 +1,6 @@
-//! The policies of a token that is made with a role: the role's own lists take the place of the
-//! rule that a child has what its parent has. What is disallowed wins.
+//! Computes the policies of a token created with a role. The role's lists replace the rule that a
+//! child's policies must be a subset of its parent's. Disallowed policies take precedence over
+//! allowed ones.
 
 use super::TokenError;
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
     types::{PolicyName, PolicySet},
 };
 
-/// Whether the role has lists of its own. Without any, the rules are those of any child.
+/// Returns whether the role has any policy list. If not, the usual rules for child tokens apply.
 pub(super) fn decides(role: &TokenRoleRecord) -> bool {
     let lists = [
         &role.allowed,
@@ -18,9 +19,9 @@ pub(super) fn decides(role: &TokenRoleRecord) -> bool {
     lists.iter().any(|list| !list.is_empty())
 }
 
-/// The policies of a token of this role: those that are asked for; if none are, all that it
-/// allows, or else those of the parent. `default` comes on its own, unless the role disallows it
-/// or it isn't wanted.
+/// Returns the policies for a token of this role: the requested ones or, if there are none, the
+/// role's allowed policies, or else the parent's. `default` is added unless it is disallowed or to
+/// be omitted.
 pub(super) fn policies(
     role: &TokenRoleRecord,
     asked: &PolicySet,
@@ -39,10 +40,10 @@ pub(super) fn policies(
     for name in &wanted {
         let added = with_default && *name == default;
         if bounded && !asked.is_empty() && !added && !allowed(role, name) {
-            return Err(wrong(format!("the role does not allow \"{name}\"")));
+            return Err(wrong(format!("policy \"{name}\" is not in the role's allowed policies")));
         }
         if disallowed(role, name) {
-            return Err(wrong(format!("the role disallows \"{name}\"")));
+            return Err(wrong(format!("policy \"{name}\" is disallowed by the role")));
         }
     }
     let set = PolicySet::new(wanted).map_err(|error| wrong(error.to_string()))?;
@@ -64,7 +65,7 @@ fn fits(glob: &PolicyName, name: &PolicyName) -> bool {
     matches_glob(glob.as_str(), name.as_str())
 }
 
-/// Whether a name is as the pattern says, in which each "*" stands for any text.
+/// Returns whether a name matches a glob pattern, in which each "*" matches any string.
 pub fn matches_glob(glob: &str, name: &str) -> bool {
     let Some((first, rest)) = glob.split_once('*') else {
         return glob == name;
@@ -74,7 +75,7 @@ pub fn matches_glob(glob: &str, name: &str) -> bool {
     };
     let mut parts: Vec<&str> = rest.split('*').collect();
     let last = parts.pop().unwrap_or_default();
-    // The earliest place of each part leaves the most to the next ones.
+    // Taking the earliest match of each part leaves the most input for the rest.
     for part in parts {
         match left.find(part) {
             Some(at) => left = left.get(at + part.len()..).unwrap_or_default(),
@@ -123,12 +124,11 @@ mod tests {
         )
     }
 
-    /// The row `role policies`. Planted bug: disallowed names that are looked up only where something
-    /// is allowed. Caught.
+    /// Covers the `role policies` row of the semantics table.
     #[test]
     fn a_role_decides_by_its_lists() {
         for (lists, asked, wanted) in [
-            // Asked policies must be allowed; without a wish, all allowed ones.
+            // Requested policies must be allowed. An empty request gets all allowed policies.
             (
                 [&["p1", "p2"] as &[&str], &[], &[], &[]],
                 &["p1"] as &[&str],
@@ -154,7 +154,7 @@ mod tests {
                 &["x", "dev-1"],
                 Some("default,dev-1,x"),
             ),
-            // What is disallowed wins.
+            // Disallowed policies take precedence.
             ([&[], &["bad"], &[], &["evil*"]], &["bad"], None),
             ([&[], &["bad"], &[], &["evil*"]], &["evil-1"], None),
             (
@@ -187,7 +187,7 @@ mod tests {
         );
     }
 
-    /// The simplest way to say what a pattern means.
+    /// A naive reference implementation of glob matching.
     fn naive(glob: &[u8], name: &[u8]) -> bool {
         match glob.split_first() {
             None => name.is_empty(),
@@ -201,7 +201,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(20_000))]
 
-        /// Planted bug: a pattern whose end isn't looked at, so that it fails open. Caught.
+        /// In particular, ignoring the end of a pattern would fail open.
         #[test]
         fn patterns_mean_what_the_naive_rule_says(glob in "[ab*]{1,8}", name in "[ab]{1,8}") {
             let parse = |text: &str| PolicyName::parse(text).unwrap();

@@ -1,6 +1,5 @@
-//! Use counts: each authenticated request of a use-limited token spends one use, and the
-//! last one removes the token. The count is part of the replicated state, so that N uses
-//! are N across nodes and failovers.
+//! Use limits. Each authenticated request spends one use of a use-limited token, and the last use
+//! revokes it. The count is replicated, so the limit is exact across nodes and failovers.
 
 use std::{num::NonZeroU32, sync::Arc};
 
@@ -14,15 +13,15 @@ use crate::{
     state::{EventKind, Tokens, Txn},
 };
 
-/// Spends one use. The request is planned with the caller of the response, on the same view,
-/// and its writes go behind these, in one transaction: so that what was paid for is served,
-/// and nothing else. If the request is refused, these are committed alone.
+/// Spends one use. Plan the request with the returned caller on the same view, and append its
+/// writes to this transaction, so that exactly the requests that spent a use are served. If the
+/// request is rejected, commit this transaction alone.
 pub fn spend_use(
     context: Context<'_>,
     caller: &Caller,
     random: &mut dyn Random,
 ) -> Result<Plan<Caller>, TokenError> {
-    // Counted from what is stored now, not from what the caller looked like before.
+    // Count from the stored record, because the caller's entry may be outdated.
     let mut entry = again(context, &caller.entry)?.ok_or(TokenError::InvalidToken)?;
     let mut txn = Txn::default();
     let Some(uses) = entry.record.uses_left else {

@@ -1,5 +1,5 @@
-//! The rules together: scenes with one point each, races, and a random walk compared with
-//! a naive model.
+//! Tests of the token rules: single scenarios, races, and random operations checked against a naive
+//! model.
 
 mod kinds;
 pub(crate) mod logins;
@@ -28,8 +28,8 @@ use crate::{
     },
 };
 
-/// What tokens other than root may in these tests: make children, handle themselves, put
-/// their own on lease.
+/// The policy of non-root tokens in these tests. They may create children, manage themselves and
+/// manage their own leases.
 const SERVICES: &str = r#"
     path "auth/token/create" { capabilities = ["update"] }
     path "auth/token/lookup-self" { capabilities = ["read"] }
@@ -38,7 +38,7 @@ const SERVICES: &str = r#"
     path "sys/leases/*" { capabilities = ["update", "list"] }
 "#;
 
-/// A cluster in miniature: a store, a clock, and what apply maintains in memory.
+/// A minimal cluster: a store, a clock, and the in-memory state that apply maintains.
 pub(crate) struct TestCluster {
     pub(crate) store: MemoryStore,
     pub(crate) barrier: Barrier,
@@ -66,7 +66,7 @@ impl TestCluster {
         }
     }
 
-    /// With a root token.
+    /// Creates a cluster with a root token.
     pub(crate) fn with_root(seed: u64) -> (Self, TokenId) {
         let mut world = Self::new(seed);
         world.write_policy("default", SERVICES);
@@ -120,7 +120,7 @@ impl TestCluster {
                 Change::DeleteRange(start, end) => self.revocations.delete_range(&start, &end),
             }
         }
-        // What apply maintains is what a fresh load gives.
+        // The incrementally maintained set must equal a freshly loaded one.
         assert_eq!(self.revocations, Revocations::load(&self.store).unwrap());
     }
 
@@ -173,7 +173,7 @@ impl TestCluster {
         })
     }
 
-    /// Revokes all tokens that were made under a path.
+    /// Revokes all tokens issued under a path.
     pub(crate) fn revoke_path(&mut self, caller: &TokenId, path: &str) -> Result<(), LeaseError> {
         self.commit(|context, random| {
             let caller = identify(context, caller)?;
@@ -182,7 +182,7 @@ impl TestCluster {
         })
     }
 
-    /// The revoked paths.
+    /// Returns the revoked source paths.
     pub(crate) fn revoked_paths(&self) -> Vec<NameChain> {
         let rows = self.rows::<TokenPathTombstones>().into_iter();
         rows.map(|row| row.key)
@@ -190,7 +190,7 @@ impl TestCluster {
             .collect()
     }
 
-    /// So many steps behind a revoked path at most.
+    /// Runs at most `steps` cleanup steps for a revoked path.
     pub(crate) fn clean_up_path(&mut self, path: &NameChain, steps: usize) {
         let mut cursor = PathCursor::default();
         for _ in 0..steps {
@@ -211,7 +211,7 @@ impl TestCluster {
         while self.commit(step).unwrap() {}
     }
 
-    /// A child with the default TTL and this policy.
+    /// Creates a child with the default TTL and this policy.
     pub(crate) fn child(&mut self, caller: &TokenId, policy: &str) -> TokenId {
         self.create(
             caller,
@@ -280,7 +280,7 @@ impl TestCluster {
         self.now = self.now.saturating_add(ttl.parse().unwrap());
     }
 
-    /// One round of the expiration manager; false when nothing was due.
+    /// Runs one expiration step. Returns `false` if nothing was due.
     pub(crate) fn expire(&mut self, limit: usize) -> bool {
         let rows = self
             .read(|context| due(context.view, &DueCursor::default(), context.now, limit))
@@ -290,7 +290,7 @@ impl TestCluster {
         !rows.is_empty()
     }
 
-    /// Runs expiry and clean-up until nothing is left to do.
+    /// Runs expiration and cleanup until no work remains.
     pub(crate) fn settle(&mut self) {
         while self.expire(64) {}
         self.commit(|context, _| look_at_old_paths(context, None, usize::MAX))
@@ -320,7 +320,7 @@ impl TestCluster {
             .unwrap()
     }
 
-    /// So many steps behind a prefix at most.
+    /// Runs at most `steps` cleanup steps for a revoked lease prefix.
     pub(crate) fn clean_up_prefix(&mut self, prefix: &NameChain, steps: usize) {
         let mut cursor = PrefixCursor::default();
         for _ in 0..steps {
@@ -344,7 +344,7 @@ impl TestCluster {
         }
     }
 
-    /// A step behind all tombstones that one transaction may deal with.
+    /// Runs one cleanup step for as many tombstones as fit in a transaction.
     pub(crate) fn clean_up_some(
         &mut self,
         cursors: &mut std::collections::BTreeMap<crate::barrier::TokenHash, Cursor>,
@@ -368,7 +368,7 @@ impl TestCluster {
         view.scan::<T>(range_of::<T>(&[]), usize::MAX).unwrap()
     }
 
-    /// How many rows of tokens, accessors, children and expiries are stored.
+    /// Returns the row counts of the token, accessor, child and time index tables.
     pub(crate) fn counts(&self) -> [usize; 4] {
         [
             self.rows::<Tokens>().len(),

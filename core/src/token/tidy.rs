@@ -1,16 +1,16 @@
-//! Tidying, as operators of Vault and OpenBao know it. Here no row can be left without its token: all of a
-//! token goes in one transaction, and what a revocation leaves is cleared away by itself. So it
-//! says what there is still to clear away, and changes nothing.
+//! The tidy endpoints of Vault and OpenBao. Tenure cannot leave dangling rows: a token's rows are
+//! deleted in one transaction, and cleanup after a revocation is automatic. Tidy therefore changes
+//! nothing, and only reports how much cleanup is pending.
 
 use super::{Action, Permit, RequiredAccess};
 use crate::policy::Operation;
 
-/// Tidy up.
+/// The tidy actions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tidy {
-    /// What tokens left.
+    /// Tidy tokens.
     Tokens,
-    /// What leases left.
+    /// Tidy leases.
     Leases,
 }
 
@@ -24,7 +24,7 @@ impl Action for Tidy {
     }
 }
 
-/// How many revocations are still being cleared away.
+/// Returns the number of revocations that are still being cleaned up.
 pub fn pending(permit: &Permit<'_, Tidy>) -> usize {
     let revocations = permit.context.revocations;
     match permit.action {

@@ -1,6 +1,6 @@
-//! The lease of a token: an id under the path that made it, by which it is listed with the leases,
-//! looked up and ended. Its last segment is a keyed hash of the token's: nobody computes it, and it
-//! leads to neither the token nor its accessor.
+//! Lease IDs for tokens. A token's lease ID lies under its source path, so the token can be listed,
+//! looked up and revoked like a lease. The last segment is a keyed hash of the token's hash.
+//! Clients cannot compute it, and it reveals neither the token nor its accessor.
 
 use super::{
     Context, Entry, TokenError,
@@ -13,7 +13,7 @@ use crate::{
     types::{LeaseId, Path},
 };
 
-/// Where the lease of a token stands in the table of them.
+/// Returns a token's key in the table of token leases.
 pub(crate) fn key_of_token_lease(barrier: &Barrier, token: &TokenHash, path: &str) -> NameChain {
     let suffix = format!(
         "h{}",
@@ -22,7 +22,7 @@ pub(crate) fn key_of_token_lease(barrier: &Barrier, token: &TokenHash, path: &st
     barrier.name_chain(path.split('/').chain([suffix.as_str()]))
 }
 
-/// The id of a token's lease; `None` for a record whose path is none.
+/// Returns a token's lease ID, or `None` if its source path is not a valid path.
 pub(crate) fn lease_id_of(barrier: &Barrier, token: &Entry) -> Option<LeaseId> {
     let path = Path::parse(&token.record.path).ok()?;
     Some(LeaseId::of_token(
@@ -31,7 +31,7 @@ pub(crate) fn lease_id_of(barrier: &Barrier, token: &Entry) -> Option<LeaseId> {
     ))
 }
 
-/// Ends a token with its tree, by its lease.
+/// Revokes a token and its descendants, and emits the event.
 pub(crate) fn end(
     context: Context<'_>,
     txn: &mut Txn,

@@ -1,5 +1,5 @@
-//! A tree of tokens, from one of them down, parents before their children, in bounded pages. Batch
-//! tokens are stored nowhere, and so aren't in it. It writes nothing.
+//! Lists a token and its descendants in bounded pages, parents before children. Batch tokens are
+//! not stored, so they are not included. Read-only.
 
 use super::{
     Context, Filter, ListTokens, Permit, Target, TokenError, TokenInfo, entry::live,
@@ -14,13 +14,13 @@ use crate::{
     },
 };
 
-/// Where a walk stands: the way down from its top to the token that it came to last. It goes on from
-/// there even if that token is gone.
+/// A position in a tree listing: the path from the top token to the last one visited. The listing
+/// can continue from it even if that token has been deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place(Vec<TokenHash>);
 
 impl Place {
-    /// Reads one; `None` for bytes that can't be one.
+    /// Decodes a position. Returns `None` if the bytes are malformed.
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
         let way = bytes.chunks(TokenHash::BYTES).map(TokenHash::from_slice);
         let way: Vec<_> = way.collect::<Option<_>>()?;
@@ -28,12 +28,13 @@ impl Place {
         fits.then_some(Self(way))
     }
 
-    /// Its bytes.
+    /// Encodes the position.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.iter().flat_map(|hash| *hash.as_bytes()).collect()
     }
 
-    /// The next token of the tree: the first child, or else what comes after it; not below `skip`.
+    /// Returns the next position in depth-first order. If `skip` is set, the current token's
+    /// descendants are skipped.
     fn next(mut self, view: &View<'_>, skip: bool) -> Result<Option<Self>, ReadError> {
         if !skip
             && let Some(last) = self.0.last()
@@ -55,7 +56,7 @@ impl Place {
     }
 }
 
-/// The child of a token that comes after another one, or the first.
+/// Returns a token's first child, or the next one after `after`.
 fn child_of(
     view: &View<'_>,
     parent: &TokenHash,
@@ -69,19 +70,19 @@ fn child_of(
     Ok(found.first().map(|row| row.key.1))
 }
 
-/// A page of a tree.
+/// A page of a tree listing.
 #[derive(Clone, Debug)]
 pub struct Branch {
-    /// Its tokens that live, parents first. There may be none on a page that isn't the last.
+    /// The valid tokens, parents first. A page can be empty even if it is not the last.
     pub tokens: Vec<TokenInfo>,
-    /// Where the next page goes on; `None` after the last.
+    /// Cursor for the next page, or `None` on the last page.
     pub next: Option<Place>,
 }
 
-/// Shows the token of this accessor and all that descends from it, a page at a time.
+/// Returns a page of the tree under the token with accessor `top`, including that token.
 ///
 /// # Errors
-/// There is no such token, or `after` is a place in another tree.
+/// Fails if there is no such token, or `after` belongs to another tree.
 pub fn tree(
     permit: &Permit<'_, ListTokens>,
     top: &Accessor,
@@ -94,7 +95,7 @@ pub fn tree(
     let mut place = match after {
         None => Some(Place(vec![top])),
         Some(after) if after.0.first() != Some(&top) => {
-            return Err(TokenError::argument("page_token", "not one of this tree"));
+            return Err(TokenError::argument("page_token", "does not belong to a listing of this token tree"));
         }
         Some(after) => {
             let skip = look(context, &after)?.is_none();
@@ -117,8 +118,8 @@ pub fn tree(
     Ok(Branch { tokens, next: None })
 }
 
-/// The token at a place, if it lives and still depends on the one above it. Without it, nothing below
-/// it belongs to the tree.
+/// Returns the token at a position if it is valid and still a child of the token above it.
+/// Otherwise its descendants are not part of the tree either.
 fn look(context: Context<'_>, place: &Place) -> Result<Option<TokenInfo>, TokenError> {
     let (above, hash) = match place.0.as_slice() {
         [.., above, hash] => (Some(above), hash),

@@ -1,5 +1,5 @@
-//! The arithmetic of lifetimes. Only a root token that was asked for without an end has
-//! none; everything else ends, and no renewal passes its maximum.
+//! TTL arithmetic. Only a root token requested without a TTL never expires. Everything else does,
+//! and no renewal exceeds the max TTL.
 
 use super::Precondition;
 use crate::{
@@ -7,20 +7,20 @@ use crate::{
     types::{Expiry, Ttl, TtlRequest, UnixMillis, limits::TTL_SYSTEM_SECONDS_DEFAULT},
 };
 
-/// The bounds of lifetimes in this cluster.
+/// A default TTL and a max TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TtlConfig {
     default: Ttl,
     max: Ttl,
 }
 
-/// Bounds that make no sense.
+/// The error for an invalid combination of default and max TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the default TTL must be above zero, and at most the maximum TTL")]
+#[error("the default TTL must be greater than zero and must not exceed the max TTL")]
 pub struct TtlConfigError;
 
 impl TtlConfig {
-    /// What a token gets without asking, and the most that any gets.
+    /// Creates a configuration. Fails unless `default` is nonzero and at most `max`.
     pub fn new(default: Ttl, max: Ttl) -> Result<Self, TtlConfigError> {
         if default.is_zero() || default > max {
             Err(TtlConfigError)
@@ -29,7 +29,7 @@ impl TtlConfig {
         }
     }
 
-    /// The same with this maximum, if it is the smaller one.
+    /// Returns this configuration with its TTLs capped at `max`.
     pub(super) fn at_most(self, max: TtlRequest) -> Self {
         let max = max.asked().map_or(self.max, |max| max.min(self.max));
         Self {
@@ -38,12 +38,12 @@ impl TtlConfig {
         }
     }
 
-    /// What a token gets without asking.
+    /// Returns the TTL to use when none is requested.
     pub fn default_ttl(&self) -> Ttl {
         self.default
     }
 
-    /// The most that any token gets.
+    /// Returns the max TTL.
     pub fn max_ttl(&self) -> Ttl {
         self.max
     }
@@ -59,7 +59,7 @@ impl Default for TtlConfig {
     }
 }
 
-/// What was asked for.
+/// The TTL settings of a request.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RequestedTtls {
     pub(crate) ttl: TtlRequest,
@@ -69,16 +69,16 @@ pub(crate) struct RequestedTtls {
     pub(crate) root: bool,
 }
 
-/// What is given.
+/// The TTL granted to a new token or lease.
 #[derive(Debug)]
 pub(crate) struct Grant {
-    /// `None`: without end.
+    /// `None` if it never expires.
     pub(crate) ttl: Option<Ttl>,
     pub(crate) expiry: Expiry,
     pub(crate) warnings: Vec<String>,
 }
 
-/// The life of a new token or lease.
+/// Computes the TTL of a new token or lease.
 pub(crate) fn grant(config: &TtlConfig, terms: RequestedTtls, now: UnixMillis) -> Grant {
     let mut warnings = Vec::new();
     let explicit_max = terms
@@ -106,7 +106,7 @@ pub(crate) fn grant(config: &TtlConfig, terms: RequestedTtls, now: UnixMillis) -
     }
 }
 
-/// The new end of a token that is renewed now.
+/// Computes the new expiry of a token that is renewed now.
 pub(super) fn renewal(
     config: &TtlConfig,
     record: &TokenRecord,
@@ -119,7 +119,7 @@ pub(super) fn renewal(
     let mut warnings = Vec::new();
     let explicit_max = record.explicit_max_ttl.map(|max| max.min(config.max));
     let (wanted, max) = match record.period {
-        // A periodic token goes on as long as it is renewed, unless its maker set an end.
+        // A periodic token can be renewed indefinitely, unless it has an explicit max TTL.
         Some(period) => (
             cap("period", period, config.max, &mut warnings),
             explicit_max,
@@ -141,7 +141,8 @@ pub(super) fn renewal(
     Ok((Expiry::At(end), warnings))
 }
 
-/// An end `wanted` from now, and at most `max` from `created`; `None` if that is past.
+/// Returns the time `requested` from now, capped at `max` after `created`. Returns `None` if that
+/// cap has already passed.
 pub(crate) fn extend(
     wanted: Ttl,
     max: Ttl,
@@ -156,13 +157,14 @@ pub(crate) fn extend(
     if end > last {
         let left = last.remaining(now);
         warnings.push(format!(
-            "TTL of {wanted} exceeds what is left of the maximum of {max}; it is capped to {left}"
+            "TTL of {wanted} exceeds the time remaining under the max TTL of {max}; it is \
+             capped to {left}"
         ));
     }
     Some(end.min(last))
 }
 
-/// The shorter of two that may be there.
+/// Returns the smaller of two optional TTLs.
 pub(super) fn least(one: Option<Ttl>, other: Option<Ttl>) -> Option<Ttl> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),
@@ -199,7 +201,7 @@ mod tests {
         TtlRequest::from(ttl(text))
     }
 
-    /// The record of a token that was given this on these terms.
+    /// Returns the record of a token with this grant and these requested TTLs.
     fn record(grant: &Grant, terms: RequestedTtls, config: &TtlConfig) -> TokenRecord {
         TokenRecord {
             accessor: Some(Accessor::issue(&mut TestRandom::new(1))),
@@ -232,7 +234,7 @@ mod tests {
     fn without_a_wish_the_default_counts() {
         let grant = give(RequestedTtls::default());
         assert_eq!((grant.ttl, grant.warnings.len()), (Some(ttl("768h")), 0));
-        // Capped by the explicit maximum, and told so though nobody asked.
+        // The explicit max TTL caps the default, with a warning even though no TTL was requested.
         let grant = give(RequestedTtls {
             explicit_max: of("1h"),
             ..RequestedTtls::default()
@@ -276,7 +278,7 @@ mod tests {
             .ttl,
             Some(ttl("1h"))
         );
-        // The explicit maximum doesn't escape the system's.
+        // The explicit max TTL cannot exceed the system maximum.
         let grant = give(RequestedTtls {
             explicit_max: of("9000h"),
             ..root
@@ -294,7 +296,7 @@ mod tests {
         let grant = give(terms);
         assert_eq!(grant.ttl, Some(ttl("1h")));
         let record = record(&grant, terms, &TtlConfig::default());
-        // Each renewal gives exactly the period, whatever is asked, far past the maximum.
+        // Each renewal grants exactly the period, regardless of the increment and the max TTL.
         let later = NOW.saturating_add(ttl("10000h"));
         let (end, warnings) = renewal(&TtlConfig::default(), &record, of("9h"), later).unwrap();
         assert_eq!(
@@ -383,7 +385,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(100_000))]
 
-        /// G7: nothing but root is immortal, and no renewal passes the maximum.
+        /// G7: only root tokens can be non-expiring, and no renewal exceeds the max TTL.
         #[test]
         fn nothing_but_root_is_immortal(
             (ttl, explicit_max, period) in (any_request(), any_request(), any_request()),
@@ -416,7 +418,7 @@ mod tests {
                         continue;
                     }
                 };
-                let Expiry::At(end) = expiry else { panic!("a renewal gave eternal life") };
+                let Expiry::At(end) = expiry else { panic!("a renewal made the token non-expiring") };
                 prop_assert!(end > now && end <= now.saturating_add(max));
                 if record.period.is_none() || record.explicit_max_ttl.is_some() {
                     prop_assert!(end <= NOW.saturating_add(longest));

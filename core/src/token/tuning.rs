@@ -1,5 +1,5 @@
-//! The bounds of tokens' lifetimes, where they aren't the system's. They are read when a token is
-//! made or renewed: a change acts on the next of these.
+//! Overrides of the system's default and max TTLs for tokens. They are read on each creation and
+//! renewal, so a change applies from the next one.
 
 use super::{Action, Context, Permit, Plan, RequiredAccess, TokenError, TtlConfig};
 use crate::{
@@ -9,20 +9,21 @@ use crate::{
     types::{Ttl, TtlRequest},
 };
 
-/// See, or with new times change, the lifetimes of tokens.
+/// Actions on the token TTL overrides.
 pub enum TuneTokens {
-    /// See them.
+    /// Read the overrides.
     Show,
-    /// Change them.
+    /// Change the overrides.
     Change(TuningChange),
 }
 
-/// What is to become of them; `None` leaves it as it is, nothing asked for is the system's.
+/// An update to the overrides. A `None` field keeps its value, and a request without a TTL resets
+/// it to the system's.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TuningChange {
-    /// Life when none is asked for.
+    /// The default TTL.
     pub default_ttl: Option<TtlRequest>,
-    /// Longest life.
+    /// The max TTL.
     pub max_ttl: Option<TtlRequest>,
 }
 
@@ -36,32 +37,32 @@ impl Action for TuneTokens {
     }
 }
 
-/// What is tuned. The view counts it as read.
+/// Reads the overrides and adds them to the read set.
 pub(crate) fn tuning(view: &View<'_>) -> Result<TokenTuning, ReadError> {
     let row = view.get::<TokenTunings>(&())?;
     Ok(row.map(|row| row.value).unwrap_or_default())
 }
 
-/// The bounds that hold for tokens. A maximum below the default cuts that, too.
+/// Returns the effective default and max TTLs for tokens. The default is capped at the maximum.
 pub(crate) fn bounds(context: Context<'_>) -> Result<TtlConfig, ReadError> {
     let system = context.ttl;
     let tuned = tuning(context.view)?;
     let max = tuned.max_ttl.unwrap_or(system.max_ttl());
     let default = tuned.default_ttl.unwrap_or(system.default_ttl()).min(max);
-    // What was checked when it was written; the system's bounds may have changed since.
+    // The overrides were validated when written, but the system's TTLs may have changed since.
     Ok(TtlConfig::new(default, max).unwrap_or(*system))
 }
 
-/// The lifetimes of tokens: as they are tuned, and as they hold.
+/// The configured and effective TTLs for tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TuningInfo {
-    /// As they are tuned.
+    /// The configured overrides.
     pub tuned: TokenTuning,
-    /// As they hold.
+    /// The effective values.
     pub effective: TtlConfig,
 }
 
-/// Shows the lifetimes of tokens.
+/// Returns the configured and effective TTLs for tokens.
 pub fn show_tuning(permit: &Permit<'_, TuneTokens>) -> Result<TuningInfo, TokenError> {
     Ok(TuningInfo {
         tuned: tuning(permit.context.view)?,
@@ -69,7 +70,7 @@ pub fn show_tuning(permit: &Permit<'_, TuneTokens>) -> Result<TuningInfo, TokenE
     })
 }
 
-/// Changes the lifetimes of tokens that are made or renewed from now on.
+/// Updates the overrides, for tokens created or renewed from now on.
 pub fn tune(
     permit: &Permit<'_, TuneTokens>,
     change: TuningChange,
@@ -85,7 +86,7 @@ pub fn tune(
     };
     let max = tuned.max_ttl.unwrap_or(permit.context.ttl.max_ttl());
     if tuned.default_ttl.is_some_and(|default| default > max) {
-        let problem = format!("at most the maximum of {max}");
+        let problem = format!("must not exceed the max TTL of {max}");
         return Err(TokenError::argument("default_lease_ttl", problem));
     }
     let (mut txn, barrier) = (Txn::default(), view.barrier());

@@ -1,5 +1,5 @@
-//! Response wrapping: an answer waits in the cubbyhole of a token that is made for it, and that opens it once.
-//! What the answer says, nobody here looks at. Whoever has the token may open it: no policy is asked.
+//! Response wrapping. A response is stored in the cubbyhole of a new single-use token. Its contents
+//! are opaque here. Holding the token is sufficient to unwrap it; no policy is checked.
 
 #[cfg(test)]
 mod tests;
@@ -21,26 +21,26 @@ use crate::{
     },
 };
 
-/// Where the answer lies in the cubbyhole of its token: clients of Vault before 0.6.2 read it there.
+/// The response's path in the cubbyhole. Clients of Vault before 0.6.2 read it there directly.
 const RESPONSE: &str = "response";
 
-/// One answer for all tokens that open nothing, in the words of other servers of this kind.
+/// The error for every token that cannot be unwrapped, in Vault's wording.
 pub const INVALID: Refusal = Refusal::new(
     ErrorKind::InvalidArgument,
     "INVALID_WRAPPING_TOKEN",
     "wrapping token is not valid or does not exist",
 );
 
-/// What is done with wrapped answers, where a policy is asked.
+/// The wrapping actions that policies authorize.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UseWrapping {
-    /// Wrap what the caller sends.
+    /// Wrap data that the caller sends.
     Wrap,
-    /// Open what another token wraps.
+    /// Unwrap a token other than the caller's.
     Unwrap,
-    /// See what another token wraps.
+    /// Look up a wrapping token other than the caller's.
     Lookup,
-    /// Wrap it anew.
+    /// Move a wrapped response to a new token.
     Rewrap,
 }
 
@@ -56,33 +56,33 @@ impl Action for UseWrapping {
     }
 }
 
-/// What is known of a wrapping token.
+/// The details of a wrapping token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WrappingInfo {
-    /// Path of the request whose answer it opens.
+    /// Path of the request whose response is wrapped.
     pub creation_path: String,
-    /// When it was made.
+    /// When the token was created.
     pub creation_time: UnixMillis,
-    /// How long it lives from then on.
+    /// The token's TTL at creation.
     pub ttl: Ttl,
 }
 
 /// A new wrapping token.
 #[derive(Clone, Debug)]
 pub struct Wrapped {
-    /// Its id: shown now, and never again.
+    /// The token ID. It is not stored and cannot be retrieved later.
     pub token: TokenId,
-    /// Its accessor.
+    /// The token's accessor.
     pub accessor: Option<Accessor>,
-    /// What it is for.
+    /// The token's details.
     pub info: WrappingInfo,
 }
 
-/// Wraps the answer to a request to `path`. `response` is what the cubbyhole of the token shows: the text of
-/// a JSON object. The token has no parent: it outlives that of the caller.
+/// Wraps the response to a request for `path`. `response` is the JSON object to store in the
+/// cubbyhole. The wrapping token is an orphan, so it outlives the caller's token.
 ///
 /// # Errors
-/// The answer is too large, or a quota has no room for the token.
+/// Fails if the response is too large or the token would exceed a quota.
 pub fn wrap(
     context: Context<'_>,
     path: &str,
@@ -92,10 +92,10 @@ pub fn wrap(
 ) -> Result<Plan<Wrapped>, Refusal> {
     let bytes = RESPONSE.len() + response.expose().len();
     if bytes > CUBBYHOLE_BYTES_MAX {
-        let message = format!("an answer that is wrapped has at most {CUBBYHOLE_BYTES_MAX} bytes");
+        let message = format!("the response is too large to wrap: the limit is {CUBBYHOLE_BYTES_MAX} bytes");
         return Err(Refusal::new(ErrorKind::InvalidArgument, "TOO_LARGE", "").saying(message));
     }
-    // Whoever may ask for little else could leave things here for centuries.
+    // Cap the TTL, or even an unprivileged caller could store data here for centuries.
     let ttl = ttl.min(context.ttl.max_ttl());
     let record = record(context, path, ttl, random);
     let made = token::issue(context, None, record, None, Vec::new(), random)?;
@@ -128,7 +128,8 @@ pub fn wrap(
     })
 }
 
-/// Its only use opens the answer; any other request spends it, too, and is refused.
+/// Returns the record of a wrapping token. Its single use is for unwrapping. Any other request is
+/// denied, but also spends the use.
 fn record(context: Context<'_>, path: &str, ttl: Ttl, random: &mut dyn Random) -> TokenRecord {
     TokenRecord {
         accessor: Some(Accessor::issue(random)),
@@ -153,10 +154,10 @@ fn record(context: Context<'_>, path: &str, ttl: Ttl, random: &mut dyn Random) -
     }
 }
 
-/// Opens an answer, and ends its token.
+/// Returns the wrapped response and revokes the wrapping token.
 ///
 /// # Errors
-/// The token wraps nothing, or not any more.
+/// Fails if `id` is not a valid wrapping token.
 pub fn unwrap(
     context: Context<'_>,
     id: &TokenId,
@@ -166,18 +167,18 @@ pub fn unwrap(
     end(context, &entry, random)
 }
 
-/// Shows what a wrapping token is for, and leaves it as it is.
+/// Returns the details of a wrapping token without spending its use.
 ///
 /// # Errors
-/// As [`unwrap`].
+/// Same as [`unwrap`].
 pub fn lookup(context: Context<'_>, id: &TokenId) -> Result<WrappingInfo, Refusal> {
     find(context, id).map(|entry| info(&entry))
 }
 
-/// Moves an answer behind a new token with the same time to live, and ends the old one.
+/// Moves a wrapped response to a new token with the same TTL, and revokes the old token.
 ///
 /// # Errors
-/// As [`unwrap`].
+/// Same as [`unwrap`].
 pub fn rewrap(
     context: Context<'_>,
     id: &TokenId,
@@ -201,7 +202,7 @@ fn info(entry: &Entry) -> WrappingInfo {
     }
 }
 
-/// The living wrapping token of this id. No other token has its policy.
+/// Returns the valid wrapping token with this ID. No other kind of token can have its policy.
 fn find(context: Context<'_>, id: &TokenId) -> Result<Entry, Refusal> {
     let found = token::find(context, id)?;
     let wraps = |entry: &Entry| entry.record().policies == PolicySet::response_wrapping();

@@ -1,3 +1,5 @@
+//! Tests of response wrapping.
+
 use super::*;
 use crate::{
     policy::{DeletePolicy, WritePolicy, delete, write},
@@ -42,7 +44,7 @@ fn an_answer_is_opened_once_and_leaves_nothing() {
     assert_eq!(opened(&mut world, &made.token).unwrap(), ANSWER);
     assert_eq!(opened(&mut world, &made.token), NOTHING);
     assert!(!world.alive(&made.token));
-    // Its row is left to the clean-up.
+    // The cubbyhole row is queued for cleanup.
     let hash = world.barrier.token_hash(&made.token);
     let left = world.read(|context| {
         let leftover = CleanupTask::Cubbyhole(hash);
@@ -77,7 +79,7 @@ fn a_new_token_takes_an_answer_over_as_it_was() {
     assert_eq!(opened(&mut world, &new.token).unwrap(), ANSWER);
 }
 
-/// Whoever was given it learns that somebody had it before.
+/// The intended recipient can therefore detect that the token was intercepted.
 #[test]
 fn any_other_use_is_refused_and_spends_it() {
     let (mut world, _) = TestCluster::with_root(4);

@@ -1,4 +1,4 @@
-//! The tables of mounts and secrets: round trips, and bytes that never change.
+//! Round-trip and encoding stability tests for the mount and secret tables.
 
 use super::*;
 use crate::{
@@ -133,7 +133,7 @@ fn rows_come_back() {
 fn what_is_not_whole_is_refused() {
     use prost::Message;
     use tenure_proto::state as proto;
-    // Something is mounted there.
+    // A mount must name its backend.
     let none = proto::Mounts {
         format: 1,
         mounts: vec![proto::Mount {
@@ -162,7 +162,7 @@ fn what_is_not_whole_is_refused() {
     }
 }
 
-/// What was written before a mount named its backend by a text.
+/// Mounts written before the backend was stored as a string must still decode.
 #[test]
 fn mounts_of_older_versions_are_read() {
     let never_moved = MountRecord {

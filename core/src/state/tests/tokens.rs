@@ -1,5 +1,5 @@
-//! The tables of token roles, leases of tokens, revoked paths, tunings and their company: frozen
-//! bytes, corrupt records.
+//! Encoding stability and corruption tests for token roles, token leases, path tombstones, tunings
+//! and related tables.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn role() -> TokenRoleRecord {
     }
 }
 
-/// What is on disk must be read by every later version: these bytes never change.
+/// Every later version must be able to read stored data, so these bytes must never change.
 #[test]
 fn the_bytes_of_roles_paths_and_tunings_are_frozen() {
     let chain = NameChain::from_slice(&[[7; 16], [8; 16]].concat()).unwrap();

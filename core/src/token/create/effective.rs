@@ -1,4 +1,4 @@
-//! What a new token is given, by what is asked for and by its role. It writes nothing.
+//! Computes a new token's effective settings from the request and its role. Read-only.
 
 use std::num::NonZeroU32;
 
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// The role that the token is made with.
+/// Loads the role that the token is created with, if any.
 pub(super) fn role_of(permit: &Permit<'_, Create>) -> Result<Option<TokenRoleRecord>, TokenError> {
     let CreatePath::Role(name) = &permit.action.0 else {
         return Ok(None);
@@ -25,7 +25,7 @@ pub(super) fn role_of(permit: &Permit<'_, Create>) -> Result<Option<TokenRoleRec
     Ok(Some(row.ok_or(Precondition::NoRole)?.value))
 }
 
-/// The request path, with what the role puts behind it.
+/// Returns the token's source path: the request path plus the role's suffix.
 pub(super) fn path_of(path: &CreatePath, role: Option<&TokenRoleRecord>) -> String {
     let path = path.text();
     match role.and_then(|role| role.path_suffix.as_ref()) {
@@ -34,14 +34,14 @@ pub(super) fn path_of(path: &CreatePath, role: Option<&TokenRoleRecord>) -> Stri
     }
 }
 
-/// How often it can be used: as often as is asked for, and no more often than the role says.
+/// Returns the use limit: the smaller of the request's and the role's.
 pub(super) fn uses(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
 ) -> Result<Option<NonZeroU32>, TokenError> {
     let asked = request.num_uses;
     if asked.is_some_and(|uses| uses.get() > TOKEN_USES_MAX) {
-        let problem = format!("at most {TOKEN_USES_MAX}");
+        let problem = format!("must be at most {TOKEN_USES_MAX}");
         return Err(TokenError::argument("num_uses", problem));
     }
     let given = role.and_then(|role| role.num_uses);
@@ -51,8 +51,8 @@ pub(super) fn uses(
     })
 }
 
-/// Its kind. Where the role leaves no choice, another wish is passed over with a warning: command
-/// lines ask for "service" without being told to.
+/// Returns the token type. If the role fixes the type, a conflicting request causes only a warning,
+/// because CLIs send "service" by default.
 pub(super) fn kind(
     request: &CreateRequest,
     role: Option<&TokenRoleRecord>,
@@ -60,11 +60,11 @@ pub(super) fn kind(
     let asked = request.token_type;
     let kind = kind_of(asked, role.map(|role| role.token_type).unwrap_or_default());
     let other = asked.is_some_and(|asked| asked != kind);
-    let warning = other.then(|| "the role decides the type of its tokens".to_owned());
+    let warning = other.then(|| "the requested type was ignored: the role determines the type of its tokens".to_owned());
     (kind, warning.into_iter().collect())
 }
 
-/// The kind of a token where somebody asks, and a role or an auth method has a say.
+/// Returns the token type, given the request and the role's or auth method's setting.
 pub(in crate::token) fn kind_of(asked: Option<TokenType>, by: RoleTokenType) -> TokenType {
     match by {
         RoleTokenType::Service => TokenType::Service,
@@ -74,7 +74,7 @@ pub(in crate::token) fn kind_of(asked: Option<TokenType>, by: RoleTokenType) -> 
     }
 }
 
-/// What no batch token has.
+/// Rejects settings that batch tokens do not support.
 pub(super) fn check_batch(
     request: &CreateRequest,
     policies: &PolicySet,
@@ -93,8 +93,8 @@ pub(super) fn check_batch(
     ] {
         if set {
             let problem = match field {
-                "policies" => "a batch token can't be root",
-                _ => "a batch token has none",
+                "policies" => "batch tokens cannot be root tokens",
+                _ => "cannot be set for batch tokens",
             };
             return Err(TokenError::argument(field, problem));
         }
@@ -102,8 +102,8 @@ pub(super) fn check_batch(
     Ok(())
 }
 
-/// Its life, and the longest one that was asked for. What a role gives isn't the token's own: it is
-/// read from the role at each renewal.
+/// Returns the token's TTL and its own explicit max TTL. The role's values are not stored in the
+/// token, because they are read from the role on each renewal.
 pub(super) fn granted(
     context: Context<'_>,
     kind: TokenType,
@@ -130,7 +130,7 @@ pub(super) fn granted(
     ))
 }
 
-/// The life of a new token. That of a batch token has a bound of its own.
+/// Computes the TTL of a new token. Batch tokens have an additional limit.
 pub(in crate::token) fn life(
     bounds: &TtlConfig,
     kind: TokenType,
@@ -141,7 +141,7 @@ pub(in crate::token) fn life(
     if kind == TokenType::Batch {
         let most = Ttl::from_seconds(BATCH_TTL_SECONDS_MAX).unwrap_or_default();
         let ttl = cap(
-            "TTL of a batch token",
+            "batch token TTL",
             grant.ttl.unwrap_or(most),
             most,
             &mut grant.warnings,
@@ -152,8 +152,8 @@ pub(in crate::token) fn life(
     grant
 }
 
-/// Networks that it may be used from: the role's, or else, without `sudo`, the parent's. What is
-/// asked for must lie within them.
+/// Returns the token's bound CIDRs. The requested ones must lie within the role's or else, without
+/// `sudo`, within the parent's. Those also apply if none are requested.
 pub(super) fn bound_cidrs(
     permit: &Permit<'_, Create>,
     request: &CreateRequest,
@@ -170,7 +170,7 @@ pub(super) fn bound_cidrs(
         return Ok(outer);
     }
     if !outer.cover(asked) {
-        let problem = "they must lie within those of the role or the parent";
+        let problem = "must be within the bound CIDRs of the role or the parent token";
         return Err(TokenError::argument("bound_cidrs", problem));
     }
     Ok(asked.clone())

@@ -1,5 +1,5 @@
-//! Batch tokens, roles, networks, source paths and leases of tokens, one point each, named for the
-//! rows of Vault's behaviour that they hold.
+//! Tests of batch tokens, roles, bound CIDRs, source paths and token leases. "Row" refers to the
+//! table that maps Vault's behaviour to tests.
 
 use std::num::NonZeroU32;
 
@@ -12,7 +12,7 @@ use crate::{
     types::{Cidrs, LeaseId, RoleName, Secret},
 };
 
-/// What a token that makes others may here.
+/// The policy of a token that may create other tokens.
 const MAKER: &str = r#"
     path "auth/token/create" { capabilities = ["update"] }
     path "auth/token/create/ci" { capabilities = ["update"] }
@@ -128,7 +128,7 @@ impl TestCluster {
     }
 }
 
-/// The row `batch`: what it hasn't.
+/// Row `batch`: what batch tokens cannot have or do.
 #[test]
 fn a_batch_token_is_only_what_it_is() {
     let (mut world, root) = TestCluster::with_root(1);
@@ -204,9 +204,8 @@ fn a_batch_token_is_only_what_it_is() {
     assert_eq!((made.info.ttl, made.warnings.len()), (Some(ttl("768h")), 1));
 }
 
-/// What isn't a living batch token is all the same: cut, changed, of another cluster, expired.
-///
-/// Planted bug: a batch token that lives one millisecond longer than it says. Caught.
+/// Truncated, modified, foreign and expired batch tokens are all rejected alike. Expiry is exact to
+/// the millisecond.
 #[test]
 fn only_a_whole_living_batch_token_is_one() {
     let (mut world, root) = TestCluster::with_root(2);
@@ -275,10 +274,8 @@ fn a_batch_token_fits_into_a_header() {
     );
 }
 
-/// The rows `batch` and `cascade`: it dies with its parent, with its parent's ancestors, and under
-/// revoke-orphan; an orphan doesn't.
-///
-/// Planted bug: a batch token that is accepted after its parent's death. Caught.
+/// Rows `batch` and `cascade`: a batch token terminates with its parent or any ancestor, even under
+/// revoke-orphan. An orphan batch token does not.
 #[test]
 fn a_batch_token_dies_with_its_parent() {
     for (how, chosen) in [
@@ -319,7 +316,7 @@ fn a_batch_token_dies_with_its_parent() {
     }
 }
 
-/// The row `batch`: a lease that was taken with it ends with it, and with its parent.
+/// Row `batch`: a batch token's lease terminates with the token, and with the token's parent.
 #[test]
 fn leases_of_a_batch_token_end_with_it() {
     let (mut world, root) = TestCluster::with_root(6);
@@ -334,7 +331,7 @@ fn leases_of_a_batch_token_end_with_it() {
     world.wait("30m");
     let renewed = world.renew_lease_of(&token, &id).unwrap();
     assert_eq!(renewed.ttl, Some(ttl("30m")));
-    // It is the batch token's, and nobody else's but for sudo.
+    // Only the batch token, or a caller with `sudo`, can access the lease.
     assert!(world.lease_of(&token, &id).unwrap().payload.is_some());
     assert_eq!(world.leases_under(&token, "db", 10).len(), 1);
     let weak = world
@@ -353,7 +350,7 @@ fn leases_of_a_batch_token_end_with_it() {
     assert!(world.lease_of(&root, &id).is_err());
     world.settle();
     assert_eq!(world.rows::<LeasesByToken>().len(), 0);
-    // And with its own end.
+    // The lease also expires with the token.
     let token = world.create(&root, batch()).unwrap().id;
     let id = world.grant_to(&token, "5h").info.id;
     world.wait("1h");
@@ -362,10 +359,8 @@ fn leases_of_a_batch_token_end_with_it() {
     assert_eq!(world.rows::<LeasesByToken>().len(), 0);
 }
 
-/// A lease of a batch token is cleared away behind the revocation of its token's path, and its end
-/// is told once; what is made there later stays.
-///
-/// Planted bug: a pass behind the path that looks at stored tokens alone. Caught.
+/// Revoking a source path cleans up the leases of its batch tokens, with one event each. Leases of
+/// tokens issued there later remain.
 #[test]
 fn leases_of_batch_tokens_go_with_their_path() {
     let (mut world, root) = TestCluster::with_root(20);
@@ -385,7 +380,7 @@ fn leases_of_batch_tokens_go_with_their_path() {
         .unwrap();
     let young = orphan(&mut world);
     let later = world.grant_to(&young, "30m").info.id;
-    // A step stops halfway, and another node goes on from the beginning.
+    // Cleanup stops halfway, and another node restarts it from the beginning.
     let path = world.revoked_paths().remove(0);
     world.clean_up_path(&path, 2);
     let left = world.rows::<Leases>().len();
@@ -402,15 +397,13 @@ fn leases_of_batch_tokens_go_with_their_path() {
     let told = world.rows::<Events>().into_iter().flat_map(|row| row.value);
     let ends = told.filter(|event| event.kind == EventKind::Revoked);
     assert_eq!(ends.count(), many);
-    // Each goes by itself, too.
+    // The remaining leases are deleted when they expire.
     world.wait("1h");
     world.settle();
     assert_eq!(world.rows::<BatchLeases>().len(), 0);
 }
 
-/// The row `no_parent`: create-orphan is a right of its own.
-///
-/// Planted bug: create-orphan that asks for auth/token/create alone. Caught.
+/// Row `no_parent`: `create-orphan` is authorized separately from `create`.
 #[test]
 fn create_orphan_needs_its_own_path_alone() {
     let (mut world, root) = TestCluster::with_root(7);
@@ -456,7 +449,7 @@ fn create_orphan_needs_its_own_path_alone() {
     assert!(world.alive(&made.id));
 }
 
-/// The rows `roles` and `role policies`.
+/// Rows `roles` and `role policies`.
 #[test]
 fn a_role_makes_tokens_like_itself() {
     let (mut world, root) = TestCluster::with_root(8);
@@ -494,7 +487,7 @@ fn a_role_makes_tokens_like_itself() {
     assert_eq!((made.info.ttl, made.info.period), (Some(ttl("10m")), None));
     assert_eq!(made.info.policies, policies(&["default", "strong"]));
     assert_eq!(made.info.bound_cidrs, cidrs(&["10.0.0.0/8"]));
-    // Only root gives root, whatever a role allows.
+    // Only root can assign `root`, even if the role allows it.
     let root_wish = CreateRequest {
         policies: policies(&["root"]),
         ..nothing()
@@ -525,7 +518,7 @@ fn a_role_makes_tokens_like_itself() {
         ..strong()
     };
     assert_eq!(reason(world.with_ci(&maker, elsewhere)), "INVALID_ARGUMENT");
-    // A list of what is disallowed alone lets all else through, whatever the parent has.
+    // With only a disallowed list, all other policies are allowed, regardless of the parent's.
     let change = RoleChange {
         allowed: names(&[]),
         disallowed: names(&["secret"]),
@@ -545,7 +538,7 @@ fn a_role_makes_tokens_like_itself() {
         reason(world.with_ci(&maker, asking("root"))),
         "ROOT_REQUIRED"
     );
-    // A role that was cut down to nothing leaves the usual rule.
+    // A role without any lists falls back to the subset rule.
     let change = RoleChange {
         allowed: names(&[]),
         disallowed: names(&[]),
@@ -569,7 +562,7 @@ fn a_role_makes_tokens_like_itself() {
     assert_ne!(role_now, TokenRoleRecord::new(role("ci")));
 }
 
-/// Planted bug: a bound that counts what was deleted, too. Caught.
+/// Deleted roles must not count towards the limit.
 #[test]
 fn there_are_so_many_roles_and_policies_and_no_more() {
     use crate::{
@@ -585,7 +578,7 @@ fn there_are_so_many_roles_and_policies_and_no_more() {
     rows(&mut world, TokenRoles::ID, TOKEN_ROLES_MAX - 1);
     for _ in 0..2 {
         world.write_role(&root, RoleChange::default()).unwrap();
-        // One that is there is changed, however many there are.
+        // An existing role can be updated even at the limit.
         world.write_role(&root, RoleChange::default()).unwrap();
         world.delete_role(&root);
         world.delete_role(&root);
@@ -604,10 +597,8 @@ fn there_are_so_many_roles_and_policies_and_no_more() {
     assert_eq!(refused.unwrap_err().reason(), "TOO_MANY_POLICIES");
 }
 
-/// Leases are counted by the role that made their token, batch tokens' too, and those of tokens by
-/// their own.
-///
-/// Planted bug: a batch token's lease that has forgotten the role. Caught.
+/// Leases are grouped by their owner's role, including batch tokens. Token leases use the token's
+/// own role.
 #[test]
 fn leases_are_counted_by_role() {
     use crate::lease::{CountBy, count};
@@ -642,11 +633,11 @@ fn leases_are_counted_by_role() {
     };
     let of = |none, ci| vec![(String::new(), none), ("ci".to_owned(), ci)];
     assert_eq!(counted("db"), of(4, 3));
-    // Root and the other one, and the stored token of the role.
+    // Root and `other` have no role. Only the role's service token is stored.
     assert_eq!(counted("auth"), of(2, 1));
 }
 
-/// The row `role is live`.
+/// Row `role is live`.
 #[test]
 fn a_role_is_read_again_at_each_renewal() {
     let (mut world, root) = TestCluster::with_root(9);
@@ -738,7 +729,7 @@ fn a_role_decides_the_kind_of_its_tokens() {
     assert_eq!(reason(world.write_role(&root, change)), "INVALID_ARGUMENT");
 }
 
-/// The row `CIDR`: from elsewhere it isn't a token; its children are bound, too.
+/// Row `CIDR`: a bound token is invalid from other addresses, and its children inherit the binding.
 #[test]
 fn a_bound_token_is_one_from_there_alone() {
     let (mut world, root) = TestCluster::with_root(11);
@@ -786,11 +777,12 @@ fn a_bound_token_is_one_from_there_alone() {
     assert_eq!(reason(world.create(&token, wider)), "INVALID_ARGUMENT");
     world.remote = None;
     assert!(!world.alive(&token) && !world.alive(&sealed) && world.alive(&root));
-    // Whoever manages it needn't be there.
+    // A caller that manages the token need not be within its CIDRs.
     assert_eq!(reason(world.lookup(&root, Target::Id(token))), "OK");
 }
 
-/// The row `by source path`: one commit, whole segments, later ones live, sudo.
+/// Row `by source path`: revocation takes one commit, matches whole segments, spares later tokens
+/// and requires `sudo`.
 #[test]
 fn a_path_revokes_what_was_made_there() {
     let (mut world, root) = TestCluster::with_root(12);
@@ -810,7 +802,7 @@ fn a_path_revokes_what_was_made_there() {
         .create_at(&root, CreatePath::Orphan, batch())
         .unwrap()
         .id;
-    // The services' policy has update on sys/leases/*, and no sudo.
+    // The test policy has `update` on `sys/leases/*`, but not `sudo`.
     let refused = world.revoke_path(&plain, "auth/token/create");
     assert_eq!(refused.unwrap_err().reason(), "SUDO_REQUIRED");
     world.revoke_path(&root, "auth/token/create/ci").unwrap();
@@ -823,7 +815,7 @@ fn a_path_revokes_what_was_made_there() {
     let later = world.create(&root, wish()).unwrap().id;
     world.settle();
     assert!(world.alive(&later) && !world.alive(&plain) && !world.alive(&grandchild));
-    // Everything under auth, a root token that was made by another one, too; the first one lives.
+    // Revoking `auth` also revokes root tokens created by request, but not the initial root token.
     let second = world.create(&root, CreateRequest::default()).unwrap().id;
     for path in ["auth", "auth/token", "auth/token/root"] {
         world.revoke_path(&root, path).unwrap();
@@ -835,7 +827,7 @@ fn a_path_revokes_what_was_made_there() {
     }
     assert_eq!(world.counts()[0], 1);
     assert!(!world.alive(&sealed));
-    // An hour longer than any batch token lives.
+    // Tombstones are retained one hour longer than the max TTL of a batch token.
     world.wait("768h");
     world.settle();
     assert_eq!(world.revoked_paths().len(), 3);
@@ -844,7 +836,8 @@ fn a_path_revokes_what_was_made_there() {
     assert_eq!(world.revoked_paths().len(), 0);
 }
 
-/// Builds before 0.1.0 wrote tombstones of paths that nothing leads to: what they ended goes with them.
+/// Builds before 0.1.0 wrote path tombstones without a cleanup task. Their tokens are cleaned up
+/// when the tombstone is deleted.
 #[test]
 fn what_a_path_revoked_goes_with_its_tombstone_at_the_latest() {
     let (mut world, root) = TestCluster::with_root(31);
@@ -856,7 +849,7 @@ fn what_a_path_revoked_goes_with_its_tombstone_at_the_latest() {
     world.apply(txn);
     world.settle();
     assert!(!world.alive(&token));
-    // It has no end of its own.
+    // The token never expires, so its rows remain for now.
     assert_eq!(world.counts(), [2, 2, 1, 0]);
     world.wait("769h");
     world.settle();
@@ -864,7 +857,7 @@ fn what_a_path_revoked_goes_with_its_tombstone_at_the_latest() {
     assert_eq!(world.revoked_paths().len(), 0);
 }
 
-/// Whoever makes tokens for itself stays one client; what root makes, and orphans, are others.
+/// A token and its descendants count as one client. Children of root and orphans count separately.
 #[test]
 fn a_tree_of_tokens_has_one_top() {
     let (mut world, root) = TestCluster::with_root(32);
@@ -887,7 +880,8 @@ fn a_tree_of_tokens_has_one_top() {
     }
 }
 
-/// Whoever rests on a token's being alive is sent back when its path is revoked meanwhile.
+/// A plan that depends on a token's validity conflicts with a concurrent revocation of its source
+/// path.
 #[test]
 fn a_call_and_the_revocation_of_its_path_collide() {
     let (mut world, root) = TestCluster::with_root(13);
@@ -920,7 +914,7 @@ fn a_call_and_the_revocation_of_its_path_collide() {
     assert!(touched);
 }
 
-/// The row `token leases`.
+/// Row `token leases`.
 #[test]
 fn a_token_has_a_lease_under_its_path() {
     let (mut world, root) = TestCluster::with_root(14);
@@ -956,7 +950,7 @@ fn a_token_has_a_lease_under_its_path() {
         let renewed = world.renew_lease_of(&root, &lease.id);
         assert_eq!(renewed.unwrap_err().reason(), "LEASE_OF_TOKEN");
     }
-    // Its own lease shows a token its accessor; a foreign one is none.
+    // A token sees its accessor in its own lease, and cannot find another token's lease.
     let seen: Vec<_> = found
         .iter()
         .map(|lease| world.lease_of(&one, &lease.id))
@@ -978,7 +972,7 @@ fn a_token_has_a_lease_under_its_path() {
     assert!(world.lease_of(&root, &own.id).is_err());
 }
 
-/// The rows of section 3 about the mount's bounds.
+/// The rows of section 3, on the mount's TTL limits.
 #[test]
 fn the_bounds_of_tokens_are_tuned() {
     let (mut world, root) = TestCluster::with_root(15);
@@ -1026,7 +1020,7 @@ fn the_bounds_of_tokens_are_tuned() {
     assert_eq!(reason(refused), "PERMISSION_DENIED");
 }
 
-/// A listing with filters gives what a naive look at all tokens gives, in bounded pages.
+/// A filtered, paged listing returns the same tokens as a naive filter over all tokens.
 #[test]
 fn filters_of_listings_are_exact() {
     let (mut world, root) = TestCluster::with_root(16);
@@ -1117,8 +1111,7 @@ fn filters_of_listings_are_exact() {
     }
 }
 
-/// What a request asks for against what its role says, and against what would be inherited: as Vault and OpenBao
-/// have it.
+/// Request flags interact with the role and with inherited policies as in Vault and OpenBao.
 #[test]
 fn flags_of_a_request_give_way_to_its_role() {
     let (mut world, root) = TestCluster::with_root(41);

@@ -1,4 +1,4 @@
-//! Tokens that auth methods give, and the entities that they belong to.
+//! Tests of tokens issued by auth methods, and of their entities.
 
 use super::{
     races::{conflict, plan},
@@ -12,7 +12,8 @@ use crate::{
 };
 
 impl TestCluster {
-    /// With a root token and an auth method, whose tokens live for an hour, and for four at most.
+    /// Creates a cluster with a root token and an auth method with a default TTL of 1h and a max
+    /// TTL of 4h.
     pub(crate) fn with_method(seed: u64) -> (Self, TokenId, MountRecord) {
         let (mut world, root) = Self::with_root(seed);
         let mount = MountRecord {
@@ -113,7 +114,7 @@ fn a_login_gives_an_orphan_of_an_entity() {
         let shown = world.lookup(&token.id, Target::Caller).unwrap();
         assert_eq!((shown.entity, shown.kind), (info.entity, token.info.kind));
     }
-    // One commit ends all of them.
+    // One commit revokes all tokens of the auth method.
     let other = world.child(&root, "default");
     world.revoke_path(&root, "auth/userpass").unwrap();
     for token in [first, second, sealed, bob] {
@@ -166,7 +167,7 @@ fn what_no_login_gives_is_refused() {
     let (mut world, _, mount) = TestCluster::with_method(53);
     let root = world.log_in(&mount, "ann", granting(&["root"]));
     assert_eq!(reason(root), "INVALID_ARGUMENT");
-    // Nothing would count the uses.
+    // A batch token has no record in which to count uses.
     let counted = TokenParams {
         token_type: Some(TokenType::Batch),
         num_uses: std::num::NonZeroU32::new(3),
@@ -190,7 +191,8 @@ fn what_no_login_gives_is_refused() {
     };
     let made = world.log_in(&mount, "ann", given_anywhere);
     assert_eq!(reason(made), "OK");
-    // What is wrong with the terms is told behind that: it would tell that the proof was right.
+    // The address is checked before the settings, whose error would reveal that the credentials
+    // were correct.
     world.remote = None;
     let counted = TokenParams {
         token_type: Some(TokenType::Batch),
@@ -226,7 +228,7 @@ fn a_disabled_or_deleted_entity_refuses_its_tokens() {
     }
     let refused = world.log_in(&mount, "ann", granting(&["p"]));
     assert_eq!(reason(refused), "WRONG_CREDENTIALS");
-    // Whoever manages it finds it, and may end it for good.
+    // An operator can still look up and revoke the entity's tokens.
     let shown = world.lookup(&root, Target::Id(token.clone())).unwrap();
     assert_eq!(shown.entity, Some(entity));
     world.revoke(&root, Target::Id(child.clone())).unwrap();
@@ -242,7 +244,7 @@ fn a_disabled_or_deleted_entity_refuses_its_tokens() {
     assert_eq!(alive(&world), [false; 3]);
 }
 
-/// Whoever rests on a caller is sent back when its entity is disabled meanwhile.
+/// A plan that depends on a caller conflicts with concurrently disabling or deleting its entity.
 #[test]
 fn a_call_and_the_end_of_its_entity_collide() {
     let (mut world, _, mount) = TestCluster::with_method(55);
@@ -287,7 +289,7 @@ fn each_entity_fills_templates_in_its_own_way() {
         "shared",
     ];
     let rights = |world: &TestCluster, token: &TokenId| paths.map(|path| world.reads(token, path));
-    // In turns, so that each finds what was compiled for the other.
+    // Alternate, so that each lookup runs with the other's ACL in the cache.
     for _ in 0..2 {
         assert_eq!(rights(&world, &ann.id), [true, false, true, false, true]);
         assert_eq!(rights(&world, &bob.id), [false, true, false, true, true]);
@@ -303,7 +305,7 @@ fn each_entity_fills_templates_in_its_own_way() {
     assert_eq!(rights(&world, &bob.id), [false, false, false, false, true]);
 }
 
-/// The row `identity policies`.
+/// Row `identity policies` of the table that maps Vault's behaviour to tests.
 #[test]
 fn policies_of_an_entity_count_at_each_use() {
     let (mut world, root, mount) = TestCluster::with_method(57);
@@ -327,7 +329,7 @@ fn policies_of_an_entity_count_at_each_use() {
         assert_eq!(shown.policies, policies(&["default", "p"]));
         assert_eq!(shown.identity_policies, policies(&["more"]));
     }
-    // They are the entity's, not the token's to give.
+    // A token cannot pass its entity's policies on to a child.
     let wish = CreateRequest {
         policies: policies(&["more"]),
         ..CreateRequest::default()

@@ -1,6 +1,6 @@
-//! A random walk compared with the simplest model there is: a tree of nodes that know
-//! their parent. After every step each token must live exactly if its node does, and in
-//! the end nothing must be stored of the dead.
+//! Checks random operations against a naive model: a tree of nodes that store their parent. After
+//! every step, a token must be valid exactly if its node is. At the end, no record of a terminated
+//! token may remain.
 
 use std::collections::BTreeMap;
 
@@ -15,19 +15,19 @@ struct Node {
     depth: usize,
     ends: Option<UnixMillis>,
     revoked: bool,
-    /// Another token has this (chosen) id now.
+    /// A newer token has reused this custom ID.
     replaced: bool,
     batch: bool,
-    /// Of a role.
+    /// Created with the role.
     of_role: bool,
-    /// It has `default` alone, and not root.
+    /// Has only the `default` policy instead of `root`.
     plain: bool,
-    /// It may be used from home alone.
+    /// Bound to the home network.
     bound: bool,
     path: &'static str,
 }
 
-/// What the role says now.
+/// The role's current settings.
 struct Role {
     orphan: bool,
     batch: bool,
@@ -35,11 +35,11 @@ struct Role {
     period: Option<u64>,
 }
 
-/// The paths at which the tokens of the walk are made.
+/// The source paths of the model's tokens.
 const PATHS: [&str; 2] = ["auth/token/create", "auth/token/create-orphan"];
-/// That of the role, below the first of them.
+/// The role's source path, which is under the first of `PATHS`.
 const ROLE_PATH: &str = "auth/token/create/ci";
-/// Addresses at home, where bound tokens may be used, and away from it.
+/// An address inside the home network of bound tokens, and one outside it.
 const ADDRESSES: [&str; 2] = ["10.1.1.1", "11.1.1.1"];
 
 struct Model {
@@ -52,12 +52,12 @@ struct Model {
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Under a node (of the newest, if `deep`), for so many minutes.
+    /// Creates a child of a node, or of the newest node if `deep` is set.
     Create {
         node: usize,
         deep: bool,
         orphan: bool,
-        /// Only to be used from home.
+        /// Bind the token to the home network.
         bound: bool,
         minutes: Option<u64>,
     },
@@ -65,13 +65,13 @@ enum Step {
         name: u8,
         minutes: u64,
     },
-    /// A batch token, with a parent or by create-orphan.
+    /// Creates a batch token, as a child or through `create-orphan`.
     CreateBatch {
         node: usize,
         orphan: bool,
         minutes: u64,
     },
-    /// A token of the role, under a node.
+    /// Creates a token with the role, as a child of a node.
     CreateOfRole {
         node: usize,
         minutes: u64,
@@ -82,11 +82,11 @@ enum Step {
         period: Option<u64>,
     },
     DeleteRole,
-    /// All callers go there.
+    /// Moves all callers into or out of the home network.
     Move {
         away: bool,
     },
-    /// All that were made at one of the paths.
+    /// Revokes all tokens issued at one of the paths.
     RevokePath {
         orphans: bool,
     },
@@ -167,12 +167,12 @@ impl Model {
             && node.parent.is_none_or(|parent| self.lives(parent))
     }
 
-    /// Whether it can be used, from where all callers are.
+    /// Returns whether the token can be used from the callers' current address.
     fn usable(&self, node: usize) -> bool {
         self.lives(node) && !(self.nodes[node].bound && self.away)
     }
 
-    /// A node, or none while there are none.
+    /// Picks a node, or returns `None` if there are none yet.
     fn pick(&self, number: usize) -> Option<usize> {
         (!self.nodes.is_empty()).then(|| number % self.nodes.len())
     }
@@ -213,7 +213,7 @@ impl Model {
             Step::RevokePath { orphans } => {
                 let path = PATHS[usize::from(orphans)];
                 self.world.revoke_path(&self.root, path).unwrap();
-                // All that are there by now; those that come live.
+                // Only existing tokens are revoked. Later ones are valid.
                 for node in &mut self.nodes {
                     let below = node.path == ROLE_PATH && path == PATHS[0];
                     node.revoked |= node.path == path || below;
@@ -254,7 +254,8 @@ impl Model {
                 }
                 done.unwrap();
                 self.nodes[node].revoked = true;
-                // Only children that live are freed: the dead stay dead. Batch tokens aren't.
+                // Only unrevoked service tokens become orphans. Batch tokens terminate with their
+                // parent.
                 for child in 0..self.nodes.len() {
                     let ours = self.nodes[child].parent == Some(node);
                     if ours && !self.nodes[child].revoked && !self.nodes[child].batch {
@@ -345,7 +346,7 @@ impl Model {
         let made = self.world.with_ci(&caller, request);
         let expected = match (parent, &self.role) {
             (Some(node), _) if !self.usable(node) => "INVALID_TOKEN",
-            // The role's path is not among what `default` allows.
+            // The `default` policy does not allow the role's path.
             (Some(node), _) if self.nodes[node].plain => "PERMISSION_DENIED",
             (_, None) => "NO_SUCH_ROLE",
             _ => "OK",
@@ -354,7 +355,7 @@ impl Model {
             match made.as_ref().map_err(TokenError::reason) {
                 Err("TOKEN_TREE_TOO_DEEP") => {}
                 Err(reason) => assert_eq!(reason, expected),
-                Ok(_) => panic!("a token of no role"),
+                Ok(_) => panic!("created a token with a role that does not exist"),
             }
             return;
         };
@@ -381,7 +382,7 @@ impl Model {
     ) {
         let last = self.nodes.len().checked_sub(1);
         let parent = if deep { last } else { self.pick(number) };
-        // Sometimes under the root itself.
+        // Sometimes create the token directly under root.
         let parent = parent.filter(|_| !number.is_multiple_of(16));
         let caller = parent.map_or(self.root.clone(), |node| self.nodes[node].id.clone());
         let request = CreateRequest {
@@ -420,7 +421,7 @@ impl Model {
                 assert_eq!(expected, "OK");
                 let parent = Some(node).filter(|_| !no_parent);
                 let child = self.push(made.id, parent, made.info.expiry);
-                // With sudo a parent may lift what it is bound to itself.
+                // A parent with `sudo` does not pass its own binding on.
                 (child.plain, child.bound) = (plain, bound || (plain && inherited));
             }
             Err(error) if error.reason() == "TOKEN_TREE_TOO_DEEP" => {}
@@ -446,7 +447,7 @@ impl Model {
         };
         let before = self.world.counts();
         let made = self.world.create_at(&caller, path, request);
-        assert_eq!(self.world.counts(), before, "something was stored");
+        assert_eq!(self.world.counts(), before, "creating a batch token wrote rows");
         if parent.is_some_and(|node| !self.usable(node)) {
             return assert_eq!(reason(made), "INVALID_TOKEN");
         }
@@ -461,8 +462,8 @@ impl Model {
         node.path = PATHS[usize::from(orphan)];
     }
 
-    /// A token with one of a few chosen ids, under the root: the same id comes again after
-    /// its token has died.
+    /// Creates a child of root with one of a few custom IDs, so that IDs are reused after their
+    /// tokens terminate.
     fn create_chosen(&mut self, name: u8, count: u64) {
         let id = TokenId::custom(&format!("chosen-{name}")).unwrap();
         let ttl = TtlRequest::from(minutes(count));
@@ -479,11 +480,11 @@ impl Model {
                 let dead = (0..self.nodes.len()).filter(|&n| self.nodes[n].replaced);
                 assert!(
                     dead.into_iter().all(|node| !self.lives(node)),
-                    "a living token lost its id"
+                    "a valid token's ID was reused"
                 );
                 self.push(id, None, made.info.expiry);
             }
-            // It lives, or isn't cleaned up yet.
+            // The previous token is still valid, or not yet cleaned up.
             Err(error) => assert_eq!(error.reason(), "INVALID_ARGUMENT"),
         }
     }
@@ -523,7 +524,7 @@ impl Model {
         }
     }
 
-    /// After everything is cleaned up, what is stored is what lives.
+    /// Checks that after full cleanup exactly the valid tokens are stored.
     fn check_settled(&mut self) {
         self.world.settle();
         self.check();
@@ -548,13 +549,9 @@ impl Model {
 proptest! {
     #![proptest_config(cases(100))]
 
-    /// G8: a revocation is complete; orphans and siblings stay; nothing else is lost. Batch tokens
-    /// are among them, tokens of a role that changes, tokens that are bound to networks, and
-    /// revocations of all that was made at a path.
-    ///
-    /// Planted bugs: a batch token that isn't judged by its parent; one that lives at the moment of
-    /// its end; a path's tombstone that goes as soon as no stored token is left under it; a role's period that
-    /// isn't read at renewal; children that aren't bound to their parent's networks. Caught.
+    /// G8: revocation is complete, and affects neither orphans, siblings nor any other token.
+    /// Covers batch tokens, tokens of a changing role, CIDR-bound tokens and revocation by source
+    /// path.
     #[test]
     fn tokens_live_exactly_as_the_model_says(
         seed: u64,
@@ -566,14 +563,14 @@ proptest! {
             model.check();
         }
         model.check_settled();
-        // When all time has passed, only what never ends is left.
+        // Once everything has expired, only non-expiring tokens remain.
         model.world.wait("200000h");
         model.check_settled();
         prop_assert_eq!(model.world.revoked_paths().len(), 0);
     }
 }
 
-/// The same at depth: a chain of 50, with cuts and revocations at every level.
+/// Checks the model on a chain of 50 tokens, with revoke-orphan and revocation at various depths.
 #[test]
 fn chains_of_fifty() {
     for level in [0, 1, 24, 48, 49] {

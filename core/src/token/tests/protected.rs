@@ -1,4 +1,4 @@
-//! What is root-protected, all of it: the operation alone isn't enough, nor is `sudo` alone.
+//! Tests every root-protected path. Each requires both the operation's capability and `sudo`.
 
 use super::*;
 use crate::{
@@ -6,9 +6,9 @@ use crate::{
     mount::ManageMounts,
 };
 
-/// Asks whether a caller may do one thing.
+/// Checks whether a caller is authorized for one action.
 type Asked = Box<dyn Fn(Context<'_>, &Caller) -> Result<(), TokenError>>;
-/// A path, what is done there, and the thing itself.
+/// A policy path, a capability, and the check for the corresponding action.
 type Right = (&'static str, &'static str, Asked);
 
 fn right<A: Action>(
@@ -25,7 +25,7 @@ fn run(path: &'static str, verb: &'static str, what: Administer) -> Right {
     right(path, verb, move || what)
 }
 
-/// Whether it is root-protected. Whoever adds one must say it here, and in the tables below.
+/// Returns whether an action is root-protected. Add new actions here and to the tables below.
 fn is_protected(what: Administer) -> bool {
     match what {
         Administer::Seal
@@ -91,7 +91,8 @@ fn administration() -> Vec<(&'static str, &'static str, Administer)> {
     all
 }
 
-/// Each step of a quorum: what is done, and where for each of the three things that one does.
+/// Returns each quorum step with its capability and its paths for root rekey, recovery rekey and
+/// generate-root.
 fn steps() -> [(Step, &'static str, [&'static str; 3]); 9] {
     let attempt = "sys/generate-root/attempt";
     let begin = ["sys/rotate/root/init", "sys/rotate/recovery/init", attempt];
@@ -166,7 +167,7 @@ fn protected() -> Vec<Right> {
     all
 }
 
-/// What may be seen without `sudo`, so that the table above isn't right by chance.
+/// Returns actions that need no `sudo`, as a control for the protected ones.
 fn unprotected() -> Vec<Right> {
     let mut all = vec![
         right("sys/leases", "read", || ListLeases::Irrevocable),
@@ -185,8 +186,6 @@ fn unprotected() -> Vec<Right> {
     all
 }
 
-/// Planted bugs, one at a time: no `root_protected` in `Step::required_access`, in that of `Rotate`, and in
-/// that of `RevokePrefix::Forced`. Caught.
 #[test]
 fn root_protected_paths_need_sudo_beside_the_operation() {
     let (mut world, root) = TestCluster::with_root(21);

@@ -1,5 +1,5 @@
-//! Two requests planned on the same state: whenever one must not ignore the other, the
-//! resolver has to see it in what was read and written.
+//! Plans two requests on the same state, and checks that their read and write sets conflict
+//! whenever one must observe the other.
 
 use super::*;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     types::limits::CLEANUP_ROWS_MAX,
 };
 
-/// What the resolver checks: whether any of these writes touches anything that was read.
+/// Mirrors the resolver: returns whether any write touches the read set.
 pub(crate) fn conflict(reads: &Reads, txn: Txn) -> bool {
     let inside = |key: &[u8]| {
         reads.keys.iter().any(|read| read == key)
@@ -18,7 +18,7 @@ pub(crate) fn conflict(reads: &Reads, txn: Txn) -> bool {
     };
     txn.into_ops().iter().any(|op| match op {
         Op::Put { key, .. } | Op::Delete(key) => inside(key),
-        // Nobody plans on events.
+        // No plan reads events.
         Op::PutAtRevision { .. } => false,
         Op::DeleteRange(..) => true,
     })
@@ -72,13 +72,12 @@ fn a_child_and_the_revocation_of_an_ancestor_collide() {
     let top = world.create(&root, CreateRequest::default()).unwrap().id;
     let middle = world.create(&top, CreateRequest::default()).unwrap().id;
     let leaf = world.create(&middle, CreateRequest::default()).unwrap().id;
-    // A tombstone far above, or the plain deletion of the parent: in both orders one of
-    // the two is sent back.
+    // Creation conflicts with a tombstone on any ancestor, and with direct deletion of the parent.
     for revoked in [&top, &middle, &leaf] {
         let (create_reads, create) = plan_create(&mut world, &leaf);
         let (revoke_reads, revoke) = plan_revoke(&mut world, &root, revoked);
         assert!(conflict(&create_reads, revoke));
-        // The other way round a tombstone is right as it is: it ends the new child, too.
+        // In the other order, a tombstone needs no conflict, because it also revokes the new child.
         if revoked == &leaf {
             assert!(conflict(&revoke_reads, create));
         }
@@ -165,8 +164,8 @@ fn a_renewal_and_the_end_of_the_same_token_collide() {
     assert!(conflict(&expire_reads, renewal));
 }
 
-/// A clean-up stands below a token. Meanwhile that token is cleared away from another side and
-/// made anew under its chosen id: the rest of the clean-up must leave the new one alone.
+/// While a cleanup is paused below a token, that token is deleted by other means and recreated with
+/// the same custom ID. The resumed cleanup must not delete the new token.
 #[test]
 fn a_token_made_anew_outlives_the_clean_up_of_the_old_one() {
     let (mut world, root) = TestCluster::with_root(6);
@@ -190,24 +189,24 @@ fn a_token_made_anew_outlives_the_clean_up_of_the_old_one() {
             .unwrap()
     };
     let Progress::More(mut cursor) = step(&mut world, Cursor::default()) else {
-        panic!("one step is not enough for so many children");
+        panic!("cleanup of this many children must take more than one step");
     };
     world.wait("2h");
     while world.expire(64) {}
     let again = world.create(&root, ask(chosen(), of("1h")));
-    assert!(again.is_err(), "the remains of the old one keep its id");
+    assert!(again.is_err(), "the old token's record must keep its ID taken");
     world.clean_up(&world.barrier.token_hash(&old));
     world.create(&root, ask(chosen(), of("1h"))).unwrap();
     while let Progress::More(next) = step(&mut world, cursor) {
         cursor = next;
     }
     assert!(world.alive(&old));
-    // Nothing else is left: root and the new one.
+    // Only root and the new token remain.
     assert_eq!(world.counts(), [2, 2, 1, 1]);
 }
 
-/// Of the last two root tokens each may end itself without a warning while the other one lives: who
-/// comes second is sent back, and warned.
+/// Each of the last two root tokens can revoke itself without a warning while the other is valid.
+/// The second to commit must conflict, so that it is planned again and warned.
 #[test]
 fn the_ends_of_the_last_two_root_tokens_collide() {
     let (mut world, root) = TestCluster::with_root(7);
@@ -226,7 +225,7 @@ fn the_ends_of_the_last_two_root_tokens_collide() {
     assert!(conflict(&reads, end_of_other));
     assert!(conflict(&reads_of_other, end));
 
-    // One that has ended is no reason to send anybody back when it is cleared away.
+    // Cleanup of a terminated root token causes no conflict.
     world.revoke(&root, Target::Id(other)).unwrap();
     orphan(&mut world, of("1h"));
     world.wait("2h");
@@ -254,7 +253,8 @@ fn a_caller_of_an_older_view_is_looked_at_again() {
         world.read(|context| authorize(context, &seen, Lookup(Target::Caller)).map(drop))
     };
     assert_eq!(reason(asks(&world)), "OK");
-    // In another view a plan of it notes all that its life rests on, as if it were new there.
+    // On a new view, the plan depends on everything that the caller's validity does, as if it had
+    // been identified there.
     let (reads, _) = plan(&mut world, |context, random| {
         renew(
             &authorize(context, &seen, Renew(Target::Caller, of("1h")))?,

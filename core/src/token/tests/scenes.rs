@@ -1,4 +1,4 @@
-//! One rule, one scene.
+//! Token scenarios, each testing one rule.
 
 use std::{collections::BTreeMap, num::NonZeroU32};
 
@@ -55,7 +55,7 @@ fn a_token_is_shown_as_it_was_made() {
     world.write_policy("a", "");
     let made = world.create(&root, request).unwrap();
     assert!(made.id.expose().starts_with("hvs."));
-    // A policy that doesn't exist is no mistake, but worth a word.
+    // A nonexistent policy causes a warning, not an error.
     assert_eq!(made.warnings, ["policy \"b\" does not exist"]);
     world.now = world.now.saturating_add_ms(1);
     let info = world.lookup(&made.id, Target::Caller).unwrap();
@@ -72,7 +72,7 @@ fn a_token_is_shown_as_it_was_made() {
     assert!(info.renewable && !info.orphan && info.last_renewal.is_none());
     assert_eq!(info.id, Some(made.id.clone()));
     assert_eq!(info.accessor.as_ref().unwrap().as_str().len(), 24);
-    // By accessor the id isn't shown.
+    // A lookup by accessor does not return the ID.
     let by_accessor = world
         .lookup(&root, Target::Accessor(info.accessor.clone().unwrap()))
         .unwrap();
@@ -117,13 +117,13 @@ fn children_stay_within_their_parent() {
         reason(world.create(&parent, ask(&["c"]))),
         "POLICIES_NOT_SUBSET"
     );
-    // A parent without `default` can't give it.
+    // A parent without `default` cannot grant it.
     let bare = CreateRequest {
         no_default_policy: true,
         ..ask(&["a"])
     };
     let bare = world.create(&root, bare).unwrap().id;
-    // What its policies don't say it can't do; what they say at once, it can.
+    // Creation is denied until a policy allows it, and that change applies immediately.
     assert_eq!(reason(world.create(&bare, ask(&[]))), "PERMISSION_DENIED");
     world.write_policy(
         "a",
@@ -185,7 +185,7 @@ fn others_manage_themselves_and_nobody_else() {
     let other = accessor(&world, &two);
     assert_eq!(reason(world.lookup(&one, Target::Caller)), "OK");
     assert_eq!(reason(world.renew(&one, Target::Caller, of("1h"))), "OK");
-    // The same answer whether the other token exists or not.
+    // The error is the same whether or not the other token exists.
     let unknown = Accessor::issue(&mut world.random);
     let targets = [
         Target::Id(two.clone()),
@@ -266,7 +266,7 @@ fn expiry_is_refused_at_use() {
     world.now = world.now.saturating_add_ms(3_599_999);
     assert!(world.alive(&id) && world.alive(&child));
     world.now = world.now.saturating_add_ms(1);
-    // Though no clean-up has run, and though the child has 768 hours left.
+    // Both are invalid, although no cleanup has run and the child has 768 hours left.
     assert!(!world.alive(&id) && !world.alive(&child));
     assert_eq!(
         reason(world.renew(&root, Target::Id(id), of("1h"))),
@@ -276,9 +276,7 @@ fn expiry_is_refused_at_use() {
     assert_eq!(world.counts(), [1, 1, 0, 0]);
 }
 
-/// Nobody renews it, by any way, and it ends at its time.
-///
-/// Planted bug: `renewable` isn't looked at. Caught.
+/// No caller can renew the token by any route, and it expires on time.
 #[test]
 fn a_token_that_is_not_renewable_runs_out() {
     let (mut world, root) = TestCluster::with_root(23);
@@ -326,7 +324,7 @@ fn a_renewed_token_outlives_its_old_row() {
     let renewed = world
         .renew(&id, Target::Caller, TtlRequest::Default)
         .unwrap();
-    // Its end moves, and what it was given at first doesn't.
+    // The expiry time moves, but the creation time and creation TTL do not.
     assert!(renewed.info.expiry.at() > before.expiry.at());
     assert_eq!(
         (renewed.info.creation_time, renewed.info.creation_ttl),
@@ -337,7 +335,7 @@ fn a_renewed_token_outlives_its_old_row() {
         (Some(ttl("1h")), Some(world.now))
     );
     world.wait("40m");
-    // An old leader acts on the row that it read before the renewal.
+    // A former leader processes the index row that it read before the renewal.
     let expired = world
         .commit(|context, random| expire(context, &[old], random))
         .unwrap();
@@ -349,7 +347,7 @@ fn a_renewed_token_outlives_its_old_row() {
         }
     );
     assert!(world.alive(&id));
-    // And rows that aren't due are left alone.
+    // Rows that are not due are skipped.
     let row = world.rows::<TimeIndex>()[0].key.clone();
     let expired = world
         .commit(|context, random| expire(context, std::slice::from_ref(&row), random))
@@ -407,7 +405,7 @@ fn uses_are_counted_to_the_last() {
             .unwrap()
             .num_uses
     };
-    // Being looked at by another token costs nothing.
+    // A lookup by another token spends no use.
     assert_eq!(
         world
             .lookup(&root, Target::Id(id.clone()))
@@ -499,11 +497,11 @@ fn revoke_orphan_frees_the_children() {
     assert!(!world.alive(&middle) && world.alive(&child) && world.alive(&grandchild));
     assert!(world.lookup(&child, Target::Caller).unwrap().orphan);
     assert!(!world.lookup(&grandchild, Target::Caller).unwrap().orphan);
-    // Free of what lay above the cut, too.
+    // The orphans no longer depend on higher ancestors either.
     world.revoke(&root, Target::Id(top)).unwrap();
     world.settle();
     assert!(world.alive(&child) && world.alive(&grandchild));
-    // The tree below the cut is still a tree; then the marker has nothing left to say.
+    // The orphaned subtree is still revoked as a tree. The marker is then deleted.
     let late = world.child(&child, "a");
     world.revoke(&root, Target::Id(child)).unwrap();
     assert!(!world.alive(&grandchild) && !world.alive(&late));
@@ -528,22 +526,22 @@ fn depth_has_a_bound() {
         ..ask(&["root"])
     };
     assert_eq!(reason(world.create(&deepest, orphan)), "OK");
-    // Revoking at the second level ends all of them at once.
+    // Revoking the top of the chain revokes all of it at once.
     let second = world.lookup(&root, Target::Caller).unwrap();
     assert!(second.orphan);
     world.revoke(&root, Target::Id(root.clone())).unwrap();
     assert!(!world.alive(&deepest));
 }
 
-/// A tree of `tokens`, 50 deep, beside siblings and orphans inside it: revoked in one
-/// transaction of a few rows, cleaned up to the last record.
+/// Builds a tree of `tokens` tokens, 50 deep, with a sibling and some orphans. Checks that one
+/// transaction revokes it and that cleanup deletes every record.
 fn large_tree(tokens: usize) {
     let (mut world, root) = TestCluster::with_root(16);
     let sibling = world.child(&root, "a");
     let mut path = vec![world.create(&root, ask(&["root"])).unwrap().id];
     let (mut all, mut orphans) = (path.clone(), Vec::new());
     while all.len() < tokens {
-        // Down to 50, then back up by a random way and down again.
+        // Descend to depth 50, then go back up a random distance and descend again.
         if path.len() == 50 {
             let [up] = crate::random::array(&mut world.random);
             path.truncate(1 + usize::from(up) % 49);
@@ -578,7 +576,7 @@ fn a_tree_of_a_thousand_is_revoked_in_one_commit() {
 }
 
 #[test]
-#[ignore = "the full figure: make core-full"]
+#[ignore = "full-size run: use make core-full"]
 fn a_tree_of_a_hundred_thousand_is_revoked_in_one_commit() {
     large_tree(100_000);
 }
@@ -596,7 +594,7 @@ fn clean_up_goes_on_after_every_step_however_small() {
     assert_eq!(world.counts(), [422, 422, 421, 400]);
     world.revoke(&root, Target::Id(top)).unwrap();
     let hash = *world.revocations.tombstones().next().unwrap();
-    // A failover after each step: the cursor is lost, the work is not.
+    // Simulate a failover after each step: the cursor is lost, but the progress is not.
     let mut steps = 0;
     while !world
         .revocations
@@ -607,7 +605,7 @@ fn clean_up_goes_on_after_every_step_however_small() {
         world
             .commit(|context, _| clean_up(context, &hash, Cursor::default(), CLEANUP_ROWS_MAX))
             .unwrap();
-        // Never a record without its parent's.
+        // No record is ever left without its ancestors.
         let hashes: Vec<_> = world.rows::<Tokens>().iter().map(|row| row.key).collect();
         for row in world.rows::<Tokens>() {
             assert!(
@@ -639,7 +637,7 @@ fn many_small_trees_are_cleared_away_together() {
         steps += 1;
         assert!(steps < 10);
     }
-    // The children, the tops, their tombstones.
+    // One step each for the children, the top tokens and the tombstones.
     assert_eq!(steps, 3);
     assert_eq!(world.counts(), [1, 1, 0, 0]);
 }
@@ -664,8 +662,7 @@ fn listings_page_in_storage_order() {
     assert!(all.iter().all(|info| info.id.is_none()));
 }
 
-/// What may only be given wrapped isn't given, and rules on parameters judge what is sent with a call,
-/// whatever its action.
+/// Wrapping requirements and parameter constraints apply to every action.
 #[test]
 fn constraints_hold_for_every_action() {
     let (mut world, root) = TestCluster::with_root(22);
@@ -706,7 +703,8 @@ fn constraints_hold_for_every_action() {
     }
 }
 
-/// As Vault and OpenBao: first what the token was given when it was made, then what was asked for last.
+/// As in Vault and OpenBao, the default increment is the creation TTL at first, and then the last
+/// requested increment.
 #[test]
 fn a_renewal_without_an_increment_repeats_the_last_one() {
     let (mut world, root) = TestCluster::with_root(31);

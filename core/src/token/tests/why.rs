@@ -1,4 +1,4 @@
-//! What those are told who may not do something, and how tokens hang together.
+//! Tests of denial messages, root token warnings and token tree listings.
 
 use super::*;
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     types::Accessor,
 };
 
-/// Gives the denial of a renewal of the token of this accessor.
+/// Returns the denial for the caller's attempt to renew a token by accessor.
 fn denied(world: &TestCluster, caller: &TokenId, by: TtlRequest) -> Denial {
     let refused = world.read(|context| {
         let caller = identify(context, caller)?;
@@ -15,7 +15,7 @@ fn denied(world: &TestCluster, caller: &TokenId, by: TtlRequest) -> Denial {
     });
     let error = refused.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied);
-    // It is found through what errors are wrapped in.
+    // The denial can be recovered from a wrapping error.
     let wrapped = crate::mount::MountError::from(error);
     Denial::of(&wrapped).unwrap().clone()
 }
@@ -39,7 +39,7 @@ fn a_denial_names_path_capability_and_for_who_may_know_the_rule() {
     );
     assert!(denial.accessor.is_some() && !denial.shows_rule);
 
-    // Who may read the policy is told the rule.
+    // A caller that may read the policy also sees the rule.
     let text = r#"path "auth/token/*" { capabilities = ["read"] }
         path "sys/policies/acl/seeing" { capabilities = ["read"] }"#;
     world.write_policy("seeing", text);
@@ -109,8 +109,8 @@ fn who_lacks_sudo_is_told_how_to_get_a_root_token_back() {
     );
 }
 
-/// The warning comes with the last root token alone: not while another one lives, whatever is below
-/// the one that ends.
+/// Only revoking the last root token causes the warning. It is absent while another root token
+/// stays valid, whatever descendants are revoked.
 #[test]
 fn the_end_of_the_last_root_token_is_warned_of() {
     let (mut world, root) = TestCluster::with_root(5);
@@ -131,7 +131,7 @@ fn the_end_of_the_last_root_token_is_warned_of() {
     assert!(revoked.warnings[0].contains("generate-root"), "{revoked:?}");
 }
 
-/// Each page by itself, whatever ends between two.
+/// Lists a tree page by page, round-tripping the cursor through its encoding.
 fn walk(world: &TestCluster, by: &TokenId, top: &Accessor, limit: usize) -> Vec<TokenInfo> {
     let (mut tokens, mut after) = (Vec::new(), None);
     loop {
@@ -166,7 +166,7 @@ fn a_tree_is_shown_whole_with_parents_before_their_children() {
         let info = world.lookup(&root, Target::Id(id.clone())).unwrap();
         (info.accessor.unwrap(), info.parent)
     };
-    // One that was cut out lives, and belongs to the tree no more, with all below it.
+    // Orphaned children stay valid, but they and their descendants leave the tree.
     world
         .revoke_orphan(&root, Target::Id(made[1].clone()))
         .unwrap();
