@@ -1,5 +1,5 @@
-//! Agents beside one node of Tenure: ours and `bao agent`, which both speak HTTP to who asks them, with the same
-//! configuration.
+//! Runs `tenure agent` and `bao agent` against one Tenure node. Both use the same configuration and
+//! serve HTTP.
 
 use std::{
     net::SocketAddr,
@@ -22,39 +22,39 @@ use crate::{
     tenure::Tenure,
 };
 
-/// What agents have a lease on: each path below is another one.
+/// A path that returns a lease, which the agents cache. Each subpath is a separate lease.
 pub const LEASED: &str = "/v1/sys/leases/grant/app";
-/// What has no lease, and is passed on each time.
+/// A path without a lease, which the agents proxy on every request.
 pub const PLAIN: &str = "/v1/secret/app";
 
 const POLICY: &str = "path \"sys/leases/grant/*\" { capabilities = [\"update\"] }\n\
      path \"secret/*\" { capabilities = [\"read\"] }\n";
 
-/// Whose agent.
+/// The agent implementation to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Maker {
     Tenure,
     OpenBao,
 }
 
-/// The node that agents call, with a role for them.
+/// The Tenure node that the agents connect to, with an AppRole for them.
 pub struct Upstream {
     tenure: Tenure,
     folder: PathBuf,
     openbao: PathBuf,
 }
 
-/// An agent that has logged in.
+/// A running agent that has logged in.
 pub struct Agent {
     pub address: SocketAddr,
     process: Process,
 }
 
 impl Upstream {
-    /// Starts it.
+    /// Starts the node and writes the agents' AppRole credentials to files.
     ///
     /// # Errors
-    /// What didn't work, for people.
+    /// Fails if the node does not start or a setup step fails.
     pub async fn start(folder: &Path, openbao: &Path) -> Outcome<Self> {
         let upstream = Self {
             tenure: Tenure::start(folder, 1, false).await?,
@@ -79,17 +79,17 @@ impl Upstream {
             let path = format!("{role}/{name}");
             let answer = upstream.ask(method, &path, &body).await?;
             let value = answer["data"][name.replace('-', "_")].as_str();
-            let value = value.ok_or_else(|| format!("there is no {name}"))?;
+            let value = value.ok_or_else(|| format!("the response contains no {name}"))?;
             let written = std::fs::write(folder.join(name), value);
             written.map_err(|error| error.to_string())?;
         }
         Ok(upstream)
     }
 
-    /// Root asks the node itself.
+    /// Sends a request directly to the node with the root token.
     ///
     /// # Errors
-    /// It was refused.
+    /// Fails if the connection fails or the request is rejected.
     pub async fn ask(&self, method: Method, path: &str, body: &Value) -> Outcome<Value> {
         let mut http = Http::connect(self.tenure.cluster.node(0)?.api).await?;
         let root = self.tenure.keys.root.expose();
@@ -97,10 +97,11 @@ impl Upstream {
         http.json(method, &path, root, body).await
     }
 
-    /// How many calls have come to the node since it was started: all, or those for leases.
+    /// Returns the number of requests that the node has received, or only lease grants if
+    /// `for_leases` is set.
     ///
     /// # Errors
-    /// It doesn't say.
+    /// Fails if the node's metrics cannot be read.
     pub async fn calls(&self, for_leases: bool) -> Outcome<u64> {
         let values: Values = metrics::scrape(self.tenure.cluster.node(0)?.metrics).await?;
         let calls = values.iter().filter(|(name, _)| {
@@ -110,10 +111,10 @@ impl Upstream {
         Ok(calls.map(|(_, value)| value).sum::<f64>() as u64)
     }
 
-    /// Starts an agent, and waits until it has a token.
+    /// Starts an agent and waits until it has a token.
     ///
     /// # Errors
-    /// What didn't work, for people.
+    /// Fails if the agent does not start or log in.
     pub async fn agent(&self, maker: Maker) -> Outcome<Agent> {
         let (program, name) = match maker {
             Maker::Tenure => (tenure_binary()?, "agent-tenure"),
@@ -168,35 +169,35 @@ listener "tcp" {{
 }
 
 impl Agent {
-    /// The MiB that it takes, with its program.
+    /// Returns the agent's resident memory in MiB, including its executable.
     ///
     /// # Errors
-    /// It has ended.
+    /// Fails if the process has exited.
     pub fn resident_mib(&self) -> Outcome<u64> {
         memory::mib(self.process.pid(), memory::RESIDENT)
     }
 
-    /// A connection to it.
+    /// Opens a connection to the agent.
     ///
     /// # Errors
-    /// None.
+    /// Fails if the connection cannot be established.
     pub async fn connect(&self) -> Outcome<Http> {
         Http::connect(self.address).await
     }
 
-    /// The id of the lease that it has for a path.
+    /// Requests a lease at `path` through the agent, and returns its ID.
     ///
     /// # Errors
-    /// It has none.
+    /// Fails if the request is rejected or the response has no lease.
     pub async fn lease(&self, http: &mut Http, path: &str) -> Outcome<String> {
         let wish = json!({ "ttl": "10h" });
         let answer = http.json(Method::POST, path, "", &wish).await?;
         let id = answer["lease_id"].as_str().map(str::to_owned);
-        id.ok_or_else(|| format!("{path}: there is no lease"))
+        id.ok_or_else(|| format!("{path}: the response contains no lease ID"))
     }
 }
 
-/// The body of a request for a lease.
+/// Returns the body of a lease request.
 pub fn wish() -> Bytes {
     Bytes::from_static(br#"{"ttl":"10h"}"#)
 }

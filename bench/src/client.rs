@@ -1,5 +1,5 @@
-//! The clients of the load, whatever system they call: what differs is only how one call is
-//! made ([`Calls`]).
+//! Load-generating clients that work with any system under test. Only the implementation of
+//! [`SystemClient`] differs between systems.
 
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
@@ -11,58 +11,59 @@ use crate::{
     operation::Operation,
 };
 
-/// One system's calls, over one connection. An error is the refusal, for people.
+/// The requests that the benchmarks send to a system, over one connection. Errors are
+/// human-readable messages.
 pub trait Calls: 'static {
-    /// A token, ready to be sent.
+    /// A token, in the form needed to send it.
     type Token: Clone + 'static;
 
-    /// Root makes a service token of one hour with the default policy.
+    /// Creates a service token with a one-hour TTL and the default policy, as root.
     fn create(&mut self) -> impl Future<Output = Outcome<Self::Token>>;
-    /// A token (or root) makes a child with the default policy and [`MAKER`].
+    /// Creates a child of `parent`, or of root, with the default policy and [`CREATOR_POLICY`].
     ///
-    /// [`MAKER`]: crate::system::MAKER
+    /// [`CREATOR_POLICY`]: crate::system::CREATOR_POLICY
     fn create_child(
         &mut self,
         parent: Option<&Self::Token>,
         ttl: Duration,
     ) -> impl Future<Output = Outcome<Self::Token>>;
-    /// Whether the node says that there is no such token.
+    /// Returns whether the node rejects the token as invalid.
     fn refuses(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<bool>>;
-    /// A token looks itself up.
+    /// Calls lookup-self with the token.
     fn lookup_self(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<()>>;
-    /// A token renews itself.
+    /// Calls renew-self with the token.
     fn renew_self(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<()>>;
-    /// Root revokes a token.
+    /// Revokes a token, as root.
     fn revoke(&mut self, token: &Self::Token) -> impl Future<Output = Outcome<()>>;
-    /// Root is granted a lease of one hour on a small payload.
+    /// Grants a one-hour lease on a small payload, as root.
     fn grant(&mut self) -> impl Future<Output = Outcome<()>>;
 }
 
-/// Tokens that are looked up and renewed.
+/// The tokens used for lookups and renewals.
 pub type Pool<C> = Rc<Vec<<C as Calls>::Token>>;
 
-/// How many clients make what `clients` clients revoke.
+/// Returns how many clients to use for creating the tokens that `clients` clients will revoke.
 pub fn makers(clients: usize) -> usize {
     FILL_CLIENTS.min(clients * 8)
 }
 
-/// Makes the tokens that are looked up and renewed.
+/// Creates the tokens used for lookups and renewals.
 ///
 /// # Errors
-/// A call was refused.
+/// Fails if a request fails.
 pub async fn make_pool<C: Calls>(mut calls: C) -> Outcome<Pool<C>> {
     let mut pool = Vec::with_capacity(POOL_TOKENS);
     for _ in 0..POOL_TOKENS {
         let made = calls.create().await;
-        pool.push(made.map_err(|error| format!("fill: {error}"))?);
+        pool.push(made.map_err(|error| format!("failed to create the token pool: {error}"))?);
     }
     Ok(Rc::new(pool))
 }
 
-/// Makes tokens for a measurement of revocation: as many as are made in the time it takes.
+/// Creates tokens for a revocation benchmark, for as long as that benchmark will run.
 ///
 /// # Errors
-/// None was made.
+/// Fails if no token was created.
 pub async fn make_stock<C: Calls>(makers: Vec<C>, window: Window) -> Outcome<Vec<C::Token>> {
     let made = Rc::default();
     let makers = makers.into_iter().map(|calls| Maker {
@@ -77,10 +78,10 @@ pub async fn make_stock<C: Calls>(makers: Vec<C>, window: Window) -> Outcome<Vec
     Ok(made.take())
 }
 
-/// Measures an operation; each of `calls` is a client.
+/// Measures an operation, with one closed-loop worker for each client in `calls`.
 ///
 /// # Errors
-/// Nothing could be measured.
+/// Fails if no request completed.
 pub async fn measure_operation<C: Calls>(
     calls: Vec<C>,
     operation: Operation,

@@ -1,6 +1,6 @@
-//! A closed loop: each client sends its next call when it has the answer to the last one.
-//! Runs on one thread, so that the generator leaves the machine to what it measures; how busy that
-//! thread was is part of what comes out.
+//! A closed-loop load generator: each client sends its next request when it receives the previous
+//! response. It runs on one thread, to leave the rest of the machine to the system under test, and
+//! reports that thread's CPU usage.
 
 use std::{
     cell::{Cell, RefCell},
@@ -14,62 +14,61 @@ use tokio::{task::JoinSet, time::sleep_until};
 
 use crate::limits::{GENERATOR_SHARE_MAX, LATENCY_US_MAX};
 
-/// A client whose call failed waits so long: a broken peer must not spin.
+/// Delay after a failed request, so that a broken server does not cause a busy loop.
 const AFTER_FAILURE: Duration = Duration::from_millis(5);
 
-/// What a call led to.
+/// The result of one iteration of a worker.
 pub enum Turn {
-    /// It was served.
+    /// The request succeeded.
     Served,
-    /// There is nothing left to call with: the measurement ends.
+    /// The worker has run out of input, which ends the measurement.
     Exhausted,
 }
 
-/// A client.
+/// A closed-loop client.
 pub trait Worker: 'static {
-    /// Makes one call.
+    /// Sends one request.
     ///
     /// # Errors
-    /// The call failed, for people.
+    /// Returns a description of the failure.
     fn turn(&mut self) -> impl Future<Output = Result<Turn, String>>;
 }
 
-/// How long is measured.
+/// The durations of a measurement.
 #[derive(Clone, Copy, Debug)]
 pub struct Window {
-    /// Calls before it don't count.
+    /// Warm-up time, during which requests are not counted.
     pub warm: Duration,
-    /// Calls in it do.
+    /// Measurement time.
     pub measured: Duration,
 }
 
-/// What was measured.
+/// The result of a measurement.
 #[derive(Clone, Debug)]
 pub struct Sample {
-    /// Served calls a second.
+    /// Successful requests per second.
     pub rate: f64,
-    /// Median latency, milliseconds.
+    /// Median latency in milliseconds.
     pub p50_ms: f64,
-    /// 99th percentile, milliseconds.
+    /// 99th percentile latency in milliseconds.
     pub p99_ms: f64,
-    /// Calls that failed, those before and after the window too.
+    /// Number of failed requests, including those outside the window.
     pub failures: u64,
-    /// Why the first of them failed.
+    /// The error of the first failed request.
     pub first_failure: Option<String>,
-    /// How much of a core the generator used in the window: 1 is all of it.
+    /// The generator's CPU usage during the window, where 1 is a full core.
     pub generator: f64,
-    /// Seconds that were measured, if there was nothing left to call with before half of the
-    /// window was over.
+    /// The seconds actually measured, if the input ran out in the first half of the window.
     pub cut_short: Option<f64>,
 }
 
 impl Sample {
-    /// Whether it tells about the generator rather than about what it called.
+    /// Returns whether the generator, rather than the system under test, limited the rate.
     pub fn is_generator_bound(&self) -> bool {
         self.generator > GENERATOR_SHARE_MAX
     }
 
-    /// The one with the median rate.
+    /// Returns the sample with the median rate.
     pub fn median(mut samples: Vec<Sample>) -> Option<Sample> {
         samples.sort_by(|a, b| a.rate.total_cmp(&b.rate));
         let middle = samples.len() / 2;
@@ -90,7 +89,7 @@ impl Tally {
     }
 }
 
-/// A moment, and the time that this thread had worked until then.
+/// A point in time, and this thread's CPU time at that point.
 #[derive(Clone, Copy)]
 struct Mark {
     at: Instant,
@@ -108,7 +107,7 @@ impl Mark {
         }
     }
 
-    /// The share of a core since an earlier mark.
+    /// Returns the fraction of a core used since `earlier`.
     fn share_since(self, earlier: Self) -> f64 {
         let worked = self.worked.saturating_sub(earlier.worked);
         let wall = self.at.saturating_duration_since(earlier.at);
@@ -116,10 +115,10 @@ impl Mark {
     }
 }
 
-/// Runs the clients for the window and tells what came out. Must run in a `LocalSet`.
+/// Runs the workers for the window and returns the result. Must run in a `LocalSet`.
 ///
 /// # Errors
-/// A client broke, or nothing was measured.
+/// Fails if a worker panics or no request completes in the window.
 pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sample, String> {
     let histogram = Histogram::new_with_bounds(1, LATENCY_US_MAX, 3);
     let tally = Rc::new(RefCell::new(Tally {
@@ -132,7 +131,8 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
     let from = Instant::now() + window.warm;
     let until = from + window.measured;
     let mut clients = JoinSet::new();
-    // Whoever ends first marks the end: afterwards the thread only waits for the last answers.
+    // The first worker to finish ends the CPU measurement, because the thread then only waits for
+    // the last responses.
     let ended = Rc::new(Cell::new(None));
     let begun = tokio::task::spawn_local(async move {
         sleep_until(from.into()).await;
@@ -167,7 +167,7 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
         });
     }
     while let Some(ended) = clients.join_next().await {
-        ended.map_err(|error| format!("a client broke: {error}"))?;
+        ended.map_err(|error| format!("a client task failed: {error}"))?;
     }
     let begun = begun.await.map_err(|error| error.to_string())?;
     let generator = ended.get().map_or(0.0, |end| end.share_since(begun));
@@ -176,7 +176,7 @@ pub async fn measure<W: Worker>(workers: Vec<W>, window: Window) -> Result<Sampl
     let tally = tally.borrow();
     if tally.latency.is_empty() || seconds <= 0.0 {
         let why = tally.first_failure.clone();
-        return Err(why.unwrap_or_else(|| "no call ended while it was measured".to_owned()));
+        return Err(why.unwrap_or_else(|| "no request completed during the measurement".to_owned()));
     }
     let quantile = |q: f64| tally.latency.value_at_quantile(q) as f64 / 1_000.0;
     Ok(Sample {

@@ -1,5 +1,6 @@
-//! Lookups that go on beside what is measured, at a fixed rate through all nodes. Each is counted
-//! from when it was due, so that a stall is seen by all that it holds up.
+//! Token lookups that run alongside a benchmark, at a fixed rate through all nodes. Latency is
+//! measured from each lookup's scheduled time, so a stall counts against every lookup that it
+//! delays.
 
 use std::{
     cell::RefCell,
@@ -21,7 +22,7 @@ use crate::{
     system::System,
 };
 
-/// Running lookups; they end when it is dropped.
+/// A running lookup load, which stops when dropped.
 pub struct Foreground {
     seen: Rc<Seen>,
     _clients: JoinSet<()>,
@@ -32,12 +33,12 @@ struct Seen {
     failed: RefCell<Option<String>>,
 }
 
-/// What lookups took.
+/// Lookup latency percentiles.
 #[derive(Clone, Copy, Debug)]
 pub struct Latency {
-    /// Median, milliseconds.
+    /// Median latency in milliseconds.
     pub p50_ms: f64,
-    /// 99th percentile, milliseconds.
+    /// 99th percentile latency in milliseconds.
     pub p99_ms: f64,
 }
 
@@ -48,10 +49,10 @@ impl fmt::Display for Latency {
 }
 
 impl Foreground {
-    /// Starts lookups of the system's pool, so many a second. Must run in a `LocalSet`.
+    /// Starts `rate` lookups per second of the system's token pool. Must run in a `LocalSet`.
     ///
     /// # Errors
-    /// No connection.
+    /// Fails if a connection cannot be established.
     pub async fn start<S: System>(system: &S, rate: u32) -> Outcome<Self> {
         let latency = Histogram::new_with_bounds(1, LATENCY_US_MAX, 3);
         let seen = Rc::new(Seen {
@@ -65,7 +66,7 @@ impl Foreground {
             let pool = system.pool();
             for mut calls in system.connect(node, 1).await? {
                 let (seen, pool) = (Rc::clone(&seen), Rc::clone(&pool));
-                // They don't all ask at once.
+                // Stagger the clients.
                 let first = every * u32::try_from(number).unwrap_or(0)
                     / u32::try_from(FOREGROUND_CLIENTS).unwrap_or(1);
                 clients.spawn_local(async move {
@@ -79,7 +80,7 @@ impl Foreground {
                         .skip(number * pool.len() / FOREGROUND_CLIENTS)
                     {
                         let due = ticks.tick().await.into_std();
-                        // The timer's own lateness isn't the server's.
+                        // Do not count the timer's own lateness against the server.
                         let began = if ended > due { due } else { Instant::now() };
                         if let Err(error) = calls.lookup_self(token).await {
                             seen.failed.borrow_mut().get_or_insert(error);
@@ -98,13 +99,13 @@ impl Foreground {
         })
     }
 
-    /// What was seen since the last time.
+    /// Returns the latency since the previous call, and resets it.
     ///
     /// # Errors
-    /// A lookup failed.
+    /// Fails if a lookup has failed.
     pub fn take(&self) -> Outcome<Latency> {
         if let Some(error) = self.seen.failed.borrow_mut().take() {
-            return Err(format!("a lookup in the foreground failed: {error}"));
+            return Err(format!("a concurrent token lookup failed: {error}"));
         }
         let mut latency = self.seen.latency.borrow_mut();
         let quantile = |q: f64| latency.value_at_quantile(q) as f64 / 1_000.0;

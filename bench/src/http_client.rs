@@ -1,4 +1,4 @@
-//! One HTTP/1.1 connection that is kept alive, as OpenBao's own clients keep theirs.
+//! An HTTP/1.1 client on one keep-alive connection, like OpenBao's own clients.
 
 use std::net::SocketAddr;
 
@@ -11,19 +11,20 @@ use serde_json::Value;
 use tenure_tests::server_cluster::Outcome;
 use tokio::net::TcpStream;
 
-/// A connection.
+/// An HTTP connection.
 pub struct Http {
     send: SendRequest<Full<Bytes>>,
     host: String,
 }
 
 impl Http {
-    /// Opens one.
+    /// Opens a connection.
     ///
     /// # Errors
-    /// No connection.
+    /// Fails if the connection cannot be established.
     pub async fn connect(address: SocketAddr) -> Outcome<Self> {
-        let failed = |error: &dyn std::fmt::Display| format!("connect to {address}: {error}");
+        let failed =
+            |error: &dyn std::fmt::Display| format!("failed to connect to {address}: {error}");
         let stream = TcpStream::connect(address).await;
         let stream = stream.map_err(|error| failed(&error))?;
         stream.set_nodelay(true).map_err(|error| failed(&error))?;
@@ -38,10 +39,10 @@ impl Http {
         })
     }
 
-    /// One call; the status and the body.
+    /// Sends a request, and returns the response's status and body.
     ///
     /// # Errors
-    /// The connection failed.
+    /// Fails if the connection fails.
     pub async fn call(
         &mut self,
         method: Method,
@@ -69,10 +70,10 @@ impl Http {
         Ok((status, body))
     }
 
-    /// One call whose answer must be good, as JSON (`null` when it is empty).
+    /// Sends a JSON request and returns the JSON response, or `null` if it is empty.
     ///
     /// # Errors
-    /// It was refused, or the connection failed.
+    /// Fails if the connection fails, the status is not 2xx, or the body is not JSON.
     pub async fn json(
         &mut self,
         method: Method,
@@ -94,10 +95,10 @@ impl Http {
         serde_json::from_slice(&body).map_err(|error| format!("{path}: {error}"))
     }
 
-    /// The text at a path.
+    /// Sends a GET request and returns the body as a string.
     ///
     /// # Errors
-    /// It was refused, or the connection failed.
+    /// Fails if the connection fails or the status is not 200.
     pub async fn get(&mut self, path: &str) -> Outcome<String> {
         let (status, body) = self.call(Method::GET, path, "", Bytes::new()).await?;
         match status {

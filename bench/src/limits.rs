@@ -1,26 +1,27 @@
-//! The figures of the load, each with its unit.
+//! Constants that define the benchmark load.
 
 use std::time::Duration;
 
-/// The load comes from one thread. Above this share of a core it is what limits the rate.
+/// The load generator has one thread. Above this fraction of a core, it is considered the
+/// bottleneck.
 pub const GENERATOR_SHARE_MAX: f64 = 0.85;
-/// Longest latency that is told apart, microseconds.
+/// Largest latency that the histograms distinguish, in microseconds.
 pub const LATENCY_US_MAX: u64 = 60_000_000;
-/// Clients that look up beside what is measured.
+/// Number of clients that look up tokens alongside a benchmark.
 pub const FOREGROUND_CLIENTS: usize = 24;
-/// Connections that clients share, at most: calls of one connection go side by side.
+/// Maximum number of gRPC connections that clients share. Each carries concurrent requests.
 pub const CHANNELS_MAX: usize = 8;
-/// How many tokens are looked up and renewed.
+/// Number of tokens used for lookups and renewals.
 pub const POOL_TOKENS: usize = 1_000;
-/// How many clients fill.
+/// Number of clients that create test data.
 pub const FILL_CLIENTS: usize = 64;
-/// How often a user is asked for when the active node or the database can't be reached.
+/// Maximum attempts to create a database user while the active node or the database is unavailable.
 pub const TRIES_MAX: usize = 5;
-/// How many clients make users of a database, which makes one at a time.
+/// Number of clients that create database users. The database creates them one at a time.
 pub const DATABASE_CLIENTS: usize = 16;
-/// Bytes of a lease's payload.
+/// Size of a lease's payload in bytes.
 pub const PAYLOAD_BYTES: usize = 64;
-/// How long lookups are measured before something happens beside them.
+/// How long to measure baseline lookup latency before the event under test.
 pub const CALM: Duration = Duration::from_secs(3);
-/// How long lives what is made.
+/// The TTL of the tokens and leases that the benchmarks create.
 pub const HOUR: Duration = Duration::from_secs(3600);

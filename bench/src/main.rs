@@ -1,6 +1,6 @@
-//! The load generator: drives Tenure, the bare stack under it and OpenBao in one run, each
-//! through its own protocol, on this machine. Clusters are real processes in temporary
-//! folders, which are gone when it ends.
+//! The load generator. It benchmarks Tenure, the bare stack beneath it and OpenBao on this machine,
+//! each through its own protocol. Clusters are real processes in temporary directories, which are
+//! deleted on exit.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod agent;
@@ -30,14 +30,13 @@ use tokio::{
     task::LocalSet,
 };
 
-/// Measures Tenure on this machine, beside what it stands on and a peer
+/// Benchmark Tenure on this machine, and compare it with its bare stack and with OpenBao
 #[derive(Debug, Parser)]
 #[command(name = "tenure-bench", version)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// Folder for the data of the clusters, on the disk that is to be measured; the build's
-    /// target folder unless it is set
+    /// Directory for cluster data, on the disk to measure. Defaults to the build's target directory
     #[arg(long, global = true)]
     dir: Option<PathBuf>,
 }
@@ -46,30 +45,30 @@ struct Arguments {
 enum Command {
     #[command(flatten)]
     Run(Run),
-    /// One node of the bare stack (`operations` starts them)
+    /// Run one node of the bare stack (started by `operations`)
     #[command(hide = true)]
     BareNode(bare::NodeArguments),
 }
 
 #[derive(Debug, Subcommand)]
 enum Run {
-    /// Operations a second: Tenure, the bare stack, OpenBao
+    /// Measure the throughput of Tenure, the bare stack and OpenBao
     Operations(runs::operations::Arguments),
-    /// The gap in writes when the active node is killed
+    /// Measure the pause in writes when the active node is killed
     Failover(runs::failover::Arguments),
-    /// Time to ready by the number of live leases
+    /// Measure startup time for different numbers of live leases
     Ready(runs::ready::Arguments),
-    /// A tree and a prefix revoked at once, and the clean-up behind it
+    /// Measure the revocation and cleanup of a large token tree and lease prefix
     Tree(runs::tree::Arguments),
-    /// Many tokens and leases that are due at once
+    /// Measure the simultaneous expiry of many tokens and leases
     Expiry(runs::expiry::Arguments),
-    /// Users of a PostgreSQL that are due at once, or while it is away for a day
+    /// Measure mass expiry and revocation of PostgreSQL users, including a day-long outage
     Database(runs::database::Arguments),
-    /// Encryptions by one node and by three: no call leaves its node
+    /// Measure transit encryption on one and three nodes, and check that nothing is forwarded
     Transit(runs::transit::Arguments),
-    /// Our agent beside `bao agent`
+    /// Compare `tenure agent` with `bao agent`
     Agent(runs::agent::Arguments),
-    /// Full load for minutes: no election without a cause
+    /// Apply full load for several minutes, and fail on a spurious election
     Steady(runs::steady::Arguments),
 }
 
@@ -99,7 +98,7 @@ fn measure(runtime: &Runtime, run: Run, dir: Option<PathBuf>) -> ExitCode {
         Some(Ok(())) => ExitCode::SUCCESS,
         Some(Err(reason)) => failed(&reason),
         None => {
-            eprintln!("interrupted: the processes are stopped and their data is deleted");
+            eprintln!("interrupted: stopping the processes and deleting their data");
             ExitCode::from(130)
         }
     }

@@ -1,4 +1,4 @@
-//! Makes many things fast, tokens or leases, and asks whether they are over.
+//! Creates tokens or leases in bulk, and checks whether they are still valid.
 
 use std::{
     rc::Rc,
@@ -10,28 +10,28 @@ use tokio::task::JoinSet;
 
 use crate::client::Calls;
 
-/// Makes one kind of things, over one connection.
+/// Creates one kind of expiring item, over one connection.
 pub trait Maker: 'static {
-    /// What it makes.
+    /// The item that is created.
     type Thing: Clone + 'static;
 
-    /// Makes one that lives so long.
+    /// Creates an item with this TTL.
     fn make(&mut self, number: usize, ttl: Duration) -> impl Future<Output = Outcome<Self::Thing>>;
 
-    /// Whether this node says that there is no such thing (any more).
+    /// Returns whether this node rejects the item as invalid.
     fn refuses(&mut self, thing: &Self::Thing) -> impl Future<Output = Outcome<bool>>;
 }
 
-/// Tokens.
+/// A creator of tokens.
 pub struct Tokens<C: Calls> {
-    /// Makes and asks.
+    /// The client to send requests with.
     pub calls: C,
-    /// Who makes them, in turns; root, if there is nobody.
+    /// Parents to use in round-robin order. If empty, root is the parent.
     pub parents: Rc<Vec<C::Token>>,
 }
 
 impl<C: Calls> Tokens<C> {
-    /// One for each client.
+    /// Returns one creator for each client.
     pub fn of(clients: Vec<C>, parents: Vec<C::Token>) -> Vec<Self> {
         let parents = Rc::new(parents);
         let one = |calls| Self {
@@ -58,21 +58,21 @@ impl<C: Calls> Maker for Tokens<C> {
     }
 }
 
-/// Something that was made.
+/// A created item, and the bounds of its expiry time.
 #[derive(Clone)]
 pub struct Made<T> {
-    /// It.
+    /// The item.
     pub thing: T,
-    /// It lives until then at least…
+    /// The earliest time at which it can expire.
     pub due_from: Instant,
-    /// …and at most.
+    /// The latest time at which it can expire.
     pub due_by: Instant,
 }
 
-/// Makes `count` things, all makers at once.
+/// Creates `count` items, using all creators concurrently.
 ///
 /// # Errors
-/// One was refused.
+/// Fails if a request fails.
 pub async fn fill<M: Maker>(
     makers: Vec<M>,
     count: usize,
@@ -96,13 +96,13 @@ pub async fn fill<M: Maker>(
         });
     }
     while let Some(made) = tasks.join_next().await {
-        let made = made.map_err(|error| format!("a maker broke: {error}"))?;
-        all.extend(made.map_err(|error| format!("fill: {error}"))?);
+        let made = made.map_err(|error| format!("a creator task failed: {error}"))?;
+        all.extend(made.map_err(|error| format!("failed to create test data: {error}"))?);
     }
     Ok(all)
 }
 
-/// Some of them, evenly.
+/// Returns up to `count` evenly spaced elements.
 pub fn sample<T: Clone>(all: &[T], count: usize) -> Vec<T> {
     let step = (all.len() / count.max(1)).max(1);
     all.iter().step_by(step).take(count).cloned().collect()

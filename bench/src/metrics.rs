@@ -1,4 +1,4 @@
-//! What a node says it has written, by its own metrics.
+//! Scrapes node metrics, and derives write volume and request counts from them.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -6,13 +6,13 @@ use tenure_tests::server_cluster::Outcome;
 
 use crate::http_client::Http;
 
-/// Values by name, with the labels as they are written.
+/// Metric values, keyed by name and labels as they appear in the exposition format.
 pub type Values = BTreeMap<String, f64>;
 
 /// Reads a node's metrics.
 ///
 /// # Errors
-/// It doesn't answer.
+/// Fails if the node does not respond.
 pub async fn scrape(address: SocketAddr) -> Outcome<Values> {
     let text = Http::connect(address).await?.get("/metrics").await?;
     let values = text.lines().filter_map(|line| {
@@ -22,22 +22,22 @@ pub async fn scrape(address: SocketAddr) -> Outcome<Values> {
     Ok(values.collect())
 }
 
-/// What one call wrote, on average.
+/// The average write volume of one request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Written {
     /// Keys written.
     pub keys: f64,
     /// Bytes of keys and values.
     pub bytes: f64,
-    /// Transactions that shared a log entry.
+    /// Transactions per log entry.
     pub batch: f64,
 }
 
 impl Written {
-    /// By the metrics before and after.
+    /// Computes the averages from two scrapes of the active node.
     ///
     /// # Errors
-    /// A metric is missing, or nothing was written.
+    /// Fails if a metric is missing or nothing was written.
     pub fn between(before: &Values, after: &Values) -> Outcome<Self> {
         let grown = |what: &str| {
             let name = format!("tenure_raft_proposed_{what}_total");
@@ -45,7 +45,7 @@ impl Written {
         };
         let (transactions, entries) = (grown("transactions")?, grown("entries")?);
         if transactions <= 0.0 || entries <= 0.0 {
-            return Err("the active node counted no transaction".to_owned());
+            return Err("the active node's metrics show no transactions".to_owned());
         }
         Ok(Self {
             keys: grown("operations")? / transactions,
@@ -55,24 +55,24 @@ impl Written {
     }
 }
 
-/// One value.
+/// Returns the value of one metric.
 ///
 /// # Errors
-/// The node doesn't show it.
+/// Fails if the metric is missing.
 pub fn value(values: &Values, name: &str) -> Outcome<f64> {
     let found = values.get(name).copied();
     found.ok_or_else(|| format!("the metric {name} is missing"))
 }
 
-/// How many calls all nodes passed on to the active one, by their metrics before and after.
+/// Returns the number of requests that all nodes forwarded to the active node between two scrapes.
 pub fn passed_on(before: &[Values], after: &[Values], method: &str) -> u64 {
     let name = format!("tenure_requests_forwarded_total{{method=\"{method}\"}}");
     let all = |nodes: &[Values]| -> f64 { nodes.iter().filter_map(|node| node.get(&name)).sum() };
     (all(after) - all(before)) as u64
 }
 
-/// How many calls each node answered itself, by the metrics of all nodes before and after: those
-/// that came to it and that it didn't pass on to the active one.
+/// Returns the number of requests that each node served itself, without forwarding, between two
+/// scrapes.
 pub fn answered(before: &[Values], after: &[Values], method: &str) -> Vec<u64> {
     let came = format!("tenure_requests_total{{method=\"{method}\",code=\"OK\"}}");
     let passed_on = format!("tenure_requests_forwarded_total{{method=\"{method}\"}}");

@@ -1,24 +1,24 @@
-//! The operations that are measured, and through which node.
+//! The benchmarked operations, and the node that they are sent to.
 
 use std::fmt;
 
-/// An operation.
+/// A benchmarked operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Operation {
-    /// A service token of one hour with the default policy, made by root.
+    /// Create a service token with a one-hour TTL and the default policy, as root.
     Create,
-    /// A token looks itself up.
+    /// Look up the caller's own token.
     LookupSelf,
-    /// A token renews itself.
+    /// Renew the caller's own token.
     RenewSelf,
-    /// Root revokes a token without children.
+    /// Revoke a token without children, as root.
     Revoke,
-    /// A lease of one hour on a small payload.
+    /// Grant a one-hour lease on a small payload.
     GrantLease,
 }
 
 impl Operation {
-    /// All, in the order of the table.
+    /// All operations, in the order of the results table.
     pub const ALL: [Self; 5] = [
         Self::Create,
         Self::LookupSelf,
@@ -27,12 +27,12 @@ impl Operation {
         Self::GrantLease,
     ];
 
-    /// Whether it only reads.
+    /// Returns whether the operation is read-only.
     pub fn reads(self) -> bool {
         self == Self::LookupSelf
     }
 
-    /// Whether OpenBao has it.
+    /// Returns whether OpenBao has an equivalent operation.
     pub fn has_peer(self) -> bool {
         self != Self::GrantLease
     }
@@ -50,7 +50,7 @@ impl fmt::Display for Operation {
     }
 }
 
-/// Through which node clients call.
+/// The node that clients send requests to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Through {
     /// The active node.

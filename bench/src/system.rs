@@ -1,4 +1,4 @@
-//! A running cluster of either system, for runs that do the same to both.
+//! A common interface to Tenure and OpenBao clusters, for benchmarks that run against both.
 
 use std::time::Duration;
 
@@ -6,44 +6,44 @@ use tenure_tests::server_cluster::Outcome;
 
 use crate::client::{Calls, Pool};
 
-/// A policy that lets a token make children, put something on lease, and get users of a database.
+/// The name of a policy that allows creating child tokens, leases and database users.
 pub const MAKER: &str = "maker";
-/// Its text.
+/// The text of that policy.
 pub const MAKER_TEXT: &str = "path \"auth/token/create\" { capabilities = [\"update\"] }\n\
      path \"sys/leases/*\" { capabilities = [\"update\"] }\n\
      path \"db/creds/*\" { capabilities = [\"read\"] }\n";
 
-/// A cluster.
+/// A running cluster of a system under test.
 pub trait System {
-    /// Its clients.
+    /// The system's client type.
     type Client: Calls;
-    /// Its name.
+    /// The system's display name.
     const NAME: &'static str;
-    /// How often it may be asked what it has cleared away, without being held up by that.
+    /// How often cleanup progress can be polled without slowing the system down.
     const LOOK_EVERY: Duration;
 
-    /// Number of nodes.
+    /// Returns the number of nodes.
     fn nodes(&self) -> usize;
 
-    /// Index of the active node.
+    /// Returns the index of the active node.
     fn active(&mut self) -> impl Future<Output = Outcome<usize>>;
 
-    /// Clients of one node.
+    /// Connects `clients` clients to one node.
     fn connect(
         &self,
         node: usize,
         clients: usize,
     ) -> impl Future<Output = Outcome<Vec<Self::Client>>>;
 
-    /// Tokens to look up.
+    /// Returns the tokens to use for lookups.
     fn pool(&self) -> Pool<Self::Client>;
 
-    /// Writes the policy [`MAKER`].
+    /// Writes the [`CREATOR_POLICY`] policy.
     fn write_maker(&mut self) -> impl Future<Output = Outcome<()>>;
 
-    /// Whether nothing is left to clear away of what was revoked.
+    /// Returns whether all revoked records have been cleaned up.
     fn is_clean(&mut self) -> impl Future<Output = Outcome<bool>>;
 
-    /// A count that grows by one with each record that ended by its time and is cleared away.
+    /// Returns a counter that increases by one for each expired record that is deleted.
     fn cleared(&mut self) -> impl Future<Output = Outcome<i64>>;
 }

@@ -1,4 +1,4 @@
-//! The table as Markdown: rates, latencies, and the ratios that count.
+//! Formats throughput results as a Markdown table of rates, latencies and ratios.
 
 use std::fmt;
 
@@ -8,48 +8,48 @@ use crate::{
     operation::{Operation, Through},
 };
 
-/// One operation through one node.
+/// The results for one operation on one target node.
 pub struct Row {
-    /// What.
+    /// The operation.
     pub operation: Operation,
-    /// Through which node.
+    /// The node that received the requests.
     pub through: Through,
-    /// What one call writes, on average.
+    /// The average write volume of one request.
     pub written: Written,
-    /// Reads that each node of Tenure's plain cluster answered itself, in the last round.
+    /// Reads that each node of the non-TLS Tenure cluster served itself in the last round.
     pub answered: Vec<u64>,
-    /// Tenure, plain text.
+    /// Tenure without TLS.
     pub tenure: Option<Sample>,
-    /// Tenure, TLS.
+    /// Tenure with TLS.
     pub tls: Option<Sample>,
-    /// The bare stack with as many keys and bytes.
+    /// The bare stack, writing the same number of keys and bytes.
     pub bare: Option<Sample>,
-    /// OpenBao, plain text.
+    /// OpenBao without TLS.
     pub openbao: Option<Sample>,
 }
 
-/// All rows of one cluster size and number of clients.
+/// All results for one cluster size and client count.
 pub struct Table {
-    /// Nodes of each cluster.
+    /// Number of nodes in each cluster.
     pub nodes: usize,
-    /// Clients at once.
+    /// Number of concurrent clients.
     pub clients: usize,
-    /// gRPC alone.
+    /// The gRPC echo baseline.
     pub echo: Option<Sample>,
-    /// The operations.
+    /// One row for each operation and target node.
     pub rows: Vec<Row>,
 }
 
-/// What a mark after a rate means.
+/// Footnote marks for rates, and their explanations.
 const FOOTNOTES: [(&str, &str); 2] = [
     (
         "†",
-        "the generator used nearly all of its core: the rate is a lower bound, and its \
+        "the load generator used nearly a full core, so the rate is a lower bound and its \
          ratios are in parentheses",
     ),
     (
         "‡",
-        "the tokens to revoke were used up before half of the window was over",
+        "the tokens to revoke ran out in the first half of the measurement",
     ),
 ];
 
@@ -86,7 +86,7 @@ fn failures(sample: &Sample) -> String {
     }
 }
 
-/// The ratio of two rates, as `show` writes it; in parentheses when one is only a bound.
+/// Formats the ratio of two rates with `show`, in parentheses if either rate has a footnote.
 fn ratio(of: Option<&Sample>, to: Option<&Sample>, show: impl Fn(f64) -> String) -> String {
     match (of, to) {
         (Some(of), Some(to)) => {
@@ -122,9 +122,10 @@ impl fmt::Display for Table {
         )?;
         writeln!(
             f,
-            "| operation | through | Tenure ops/s (ms) | bare stack ops/s (ms) | of bare | \
-             OpenBao ops/s (ms) | × OpenBao | TLS on: ops/s (ms) | of plain | keys, bytes, \
-             calls an entry |\n|---|---|---|---|---|---|---|---|---|---|"
+            "| operation | node | Tenure ops/s (ms) | bare stack ops/s (ms) | share of bare \
+             stack | OpenBao ops/s (ms) | × OpenBao | with TLS: ops/s (ms) | share of \
+             non-TLS | keys, bytes, requests per entry \
+             |\n|---|---|---|---|---|---|---|---|---|---|"
         )?;
         for row in &self.rows {
             let (tenure, bare) = (row.tenure.as_ref(), row.bare.as_ref());
@@ -154,7 +155,7 @@ impl fmt::Display for Table {
             let counts: Vec<String> = row.answered.iter().map(u64::to_string).collect();
             writeln!(
                 f,
-                "\n{} through the {}: the nodes answered {} themselves, none passed one on.",
+                "\n{} on the {} node: requests served by each node: {}; none were forwarded.",
                 row.operation,
                 row.through,
                 counts.join(", ")

@@ -1,4 +1,4 @@
-//! A cluster of bare nodes, and clients of it.
+//! A cluster of bare stack nodes, and its load-generating clients.
 
 use std::{cell::Cell, net::SocketAddr, path::Path, rc::Rc};
 
@@ -22,26 +22,27 @@ use crate::{
     tenure::connect,
 };
 
-/// First byte of the keys above the seam.
+/// The first byte of application-layer keys.
 const TAG: u8 = 2;
 const KEY_BYTES: usize = 33;
 const VALUE_BYTES: usize = 200;
 
-/// A call of the bare stack.
+/// A request to the bare stack.
 #[derive(Clone, Copy, Debug)]
 pub enum Call {
-    /// gRPC alone.
+    /// A gRPC round trip without storage.
     Echo,
-    /// One key.
+    /// A read of one key.
     Get,
-    /// A transaction of so many keys and bytes.
+    /// A transaction with this number of keys and bytes.
     Put(Written),
 }
 
 /// A running cluster.
 pub struct Bare {
     nodes: Vec<BareNode>,
-    /// Calls so far: each put has keys of its own, so that the state grows as Tenure's does.
+    /// Number of requests so far. It gives each put unique keys, so the state grows as Tenure's
+    /// does.
     calls: Rc<Cell<u64>>,
 }
 
@@ -68,10 +69,10 @@ impl BareNode {
 }
 
 impl Bare {
-    /// Starts `nodes` nodes, all voters, with keys to get.
+    /// Starts a cluster of `nodes` voters, and writes the keys for reads.
     ///
     /// # Errors
-    /// What didn't work, for people.
+    /// Fails if a node does not start or join, or a write fails.
     pub async fn start(dir: &Path, nodes: usize) -> Outcome<Self> {
         let program = std::env::current_exe().map_err(|error| error.to_string())?;
         let mut cluster = Self {
@@ -100,9 +101,9 @@ impl Bare {
 
     async fn found(&self) -> Outcome<()> {
         let [first, others @ ..] = &self.nodes[..] else {
-            return Err("a cluster needs a node".to_owned());
+            return Err("a cluster needs at least one node".to_owned());
         };
-        let mut client = until("a bare node answers", SOON, async || first.client().await).await?;
+        let mut client = until("a bare node responds", SOON, async || first.client().await).await?;
         let begun = client.bootstrap(BootstrapRequest {}).await;
         begun.map_err(|status| status.to_string())?;
         for (number, node) in others.iter().enumerate() {
@@ -119,7 +120,7 @@ impl Bare {
             })
             .await?;
             let wanted = u32::try_from(number + 2).unwrap_or(u32::MAX);
-            until("a bare node votes", SOON, async || {
+            until("a bare node becomes a voter", SOON, async || {
                 let status = node.client().await?.get_status(GetStatusRequest {}).await;
                 match status
                     .map_err(|status| status.to_string())?
@@ -149,7 +150,7 @@ impl Bare {
         Ok(())
     }
 
-    /// Index of the active node, or of a standby.
+    /// Returns the index of the active node or of a standby.
     async fn node(&self, through: Through) -> Outcome<usize> {
         until("a bare node is active", SOON, async || {
             for (index, node) in self.nodes.iter().enumerate() {
@@ -162,15 +163,15 @@ impl Bare {
                     return Ok(index);
                 }
             }
-            Err("none".to_owned())
+            Err("no node has the requested role".to_owned())
         })
         .await
     }
 
-    /// Measures one call.
+    /// Measures one kind of request.
     ///
     /// # Errors
-    /// Nothing could be measured.
+    /// Fails if no request completed.
     pub async fn measure(
         &self,
         call: Call,
@@ -189,7 +190,7 @@ impl Bare {
     }
 }
 
-/// Keys spread over the key space as keyed hashes do.
+/// Returns a key that is spread over the key space like a keyed hash.
 fn key(number: u64, part: u64) -> Bytes {
     let mut bytes = vec![TAG];
     let mut seed = number

@@ -1,5 +1,5 @@
-//! The bare stack: tonic, the replicated store and RocksDB, without tokens, policies and
-//! barrier. What Tenure is measured against on the same machine in the same run.
+//! The bare stack: tonic, the replicated store and RocksDB, without tokens, policies or the
+//! barrier. It is the baseline for Tenure, measured on the same machine in the same run.
 
 mod cluster;
 mod node;

@@ -1,4 +1,4 @@
-//! One node of the bare stack: a process of this same program.
+//! One node of the bare stack, run as a child process of this program.
 
 use std::{
     net::SocketAddr,
@@ -36,24 +36,24 @@ const CALL_BOUND: Duration = Duration::from_secs(10);
 const TOKEN_TTL: Duration = Duration::from_secs(300);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// How a bare node runs.
+/// Command-line options of a bare node.
 #[derive(Debug, clap::Args)]
 pub struct NodeArguments {
-    /// Data folder
+    /// Data directory
     #[arg(long)]
     data: PathBuf,
-    /// Stable name
+    /// Node name
     #[arg(long)]
     name: String,
-    /// Address of the peer port
+    /// Peer listen address
     #[arg(long)]
     peer: SocketAddr,
-    /// Address for clients
+    /// Client listen address
     #[arg(long)]
     api: SocketAddr,
 }
 
-/// Runs until it is killed.
+/// Runs the node until the process is killed.
 pub async fn run(arguments: NodeArguments) -> ExitCode {
     tracing_subscriber::fmt()
         .with_env_filter("warn,openraft=error")
@@ -77,7 +77,7 @@ pub async fn run(arguments: NodeArguments) -> ExitCode {
     let node = match node {
         Ok(node) => node,
         Err(error) => {
-            eprintln!("start: {error}");
+            eprintln!("failed to start the node: {error}");
             return ExitCode::FAILURE;
         }
     };
@@ -95,13 +95,13 @@ pub async fn run(arguments: NodeArguments) -> ExitCode {
     match served {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("serve: {error}");
+            eprintln!("failed to serve requests: {error}");
             ExitCode::FAILURE
         }
     }
 }
 
-/// Activates the node whenever it leads.
+/// Activates the node whenever it is the leader.
 async fn lead(node: Node) {
     let mut leadership = node.leadership();
     loop {
@@ -115,7 +115,7 @@ async fn lead(node: Node) {
 
 struct Service {
     node: Node,
-    /// Channel to the active node, by its id.
+    /// Cached channel to the active node, with that node's ID.
     active: Mutex<Option<(NodeId, Channel)>>,
 }
 
@@ -137,7 +137,10 @@ impl Service {
         {
             return Ok(BareServiceClient::new(channel.clone()));
         }
-        let status = self.node.status().ok_or_else(|| failed("no cluster"))?;
+        let status = self
+            .node
+            .status()
+            .ok_or_else(|| failed("this node is not a cluster member"))?;
         let mut members = status.members.into_iter();
         let member = members.find(|member| member.id == leader);
         let address = member

@@ -1,4 +1,5 @@
-//! OpenBao's processes: configured, initialised with one share, unsealed, all voters.
+//! Starts OpenBao processes, initializes them with one key share, unseals them, and waits until all
+//! are voters.
 
 use std::{
     fmt::Write,
@@ -19,10 +20,10 @@ use tenure_tests::{
 
 use crate::http_client::Http;
 
-/// A node becomes a voter ten to fifteen seconds after it joined.
+/// Timeout for each startup step. A node becomes a voter 10 to 15 seconds after it joins.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// A node that was given its share while it joins is given it again only after so long: two
-/// at once make it run two leadership loops (seen with 2.7.2).
+/// Minimum time before resubmitting the share to a joining node. Two submissions in quick
+/// succession make it run two leadership loops (seen with 2.7.2).
 const SHARE_AGAIN_AFTER: Duration = Duration::from_secs(15);
 
 pub(super) struct Cluster {
@@ -36,7 +37,7 @@ struct BaoNode {
 }
 
 impl BaoNode {
-    /// What `sys/health` says: 200 active, 429 standby, 501 not initialised, 503 sealed.
+    /// Returns the status of `sys/health`: 200 active, 429 standby, 501 uninitialized, 503 sealed.
     async fn health(&self) -> Outcome<u16> {
         let mut http = Http::connect(self.api).await?;
         let asked = http.call(Method::GET, "/v1/sys/health", "", Bytes::new());
@@ -51,12 +52,16 @@ impl BaoNode {
     }
 
     async fn wait(&self, wanted: &[u16]) -> Outcome<()> {
-        let waited = until("OpenBao's health", PATIENCE, async || {
-            match self.health().await? {
+        let waited = until(
+            "OpenBao reports the expected health status",
+            PATIENCE,
+            async || match self.health().await? {
                 status if wanted.contains(&status) => Ok(()),
-                status => Err(format!("health {status}, wanted {wanted:?}")),
-            }
-        });
+                status => Err(format!(
+                    "health status {status}, expected one of {wanted:?}"
+                )),
+            },
+        );
         waited
             .await
             .map_err(|reason| format!("{reason}\n{}", self.process.log_tail(20)))
@@ -81,7 +86,7 @@ impl Cluster {
             nodes.push(BaoNode { api, process });
         }
         let [first, others @ ..] = &nodes[..] else {
-            return Err("a cluster needs a node".to_owned());
+            return Err("a cluster needs at least one node".to_owned());
         };
         first.wait(&[501]).await?;
         let mut http = Http::connect(first.api).await?;
@@ -101,7 +106,7 @@ impl Cluster {
 
     async fn wait_voters(&self) -> Outcome<()> {
         let wanted = self.nodes.len();
-        until("OpenBao's nodes vote", PATIENCE, async || {
+        until("all OpenBao nodes are voters", PATIENCE, async || {
             let mut http = Http::connect(self.active().await?).await?;
             let path = "/v1/sys/storage/raft/configuration";
             let answer = http.json(Method::GET, path, &self.root, &Value::Null).await;
@@ -119,14 +124,18 @@ impl Cluster {
     }
 
     async fn find(&self, wanted: &[u16]) -> Outcome<SocketAddr> {
-        until("an OpenBao node in its role", PATIENCE, async || {
-            for node in &self.nodes {
-                if wanted.contains(&node.health().await?) {
-                    return Ok(node.api);
+        until(
+            "an OpenBao node has the requested role",
+            PATIENCE,
+            async || {
+                for node in &self.nodes {
+                    if wanted.contains(&node.health().await?) {
+                        return Ok(node.api);
+                    }
                 }
-            }
-            Err("none".to_owned())
-        })
+                Err("no node has the requested role".to_owned())
+            },
+        )
         .await
     }
 
@@ -143,20 +152,20 @@ impl Cluster {
     }
 }
 
-/// A node asks to join, and opens with the share once it was let in.
+/// Waits for a node to join, and unseals it once it has been admitted.
 async fn join(node: &BaoNode, share: &str) -> Outcome<()> {
     node.wait(&[501, 503]).await?;
     let mut given: Option<Instant> = None;
     until("an OpenBao node joins", PATIENCE, async || {
         if given.is_none_or(|at| at.elapsed() > SHARE_AGAIN_AFTER) {
-            // Refused until it has heard of the cluster.
+            // Unsealing fails until the node has contacted the cluster.
             if node.unseal(share).await.is_ok() {
                 given = Some(Instant::now());
             }
         }
         match node.health().await? {
             200 | 429 | 472 | 473 => Ok(()),
-            status => Err(format!("health {status}")),
+            status => Err(format!("health status {status}")),
         }
     })
     .await

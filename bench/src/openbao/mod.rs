@@ -1,4 +1,4 @@
-//! OpenBao under the same load, over HTTP, with its integrated raft storage.
+//! Runs the same load against OpenBao, over HTTP, with its integrated Raft storage.
 
 mod cluster;
 
@@ -19,21 +19,21 @@ use crate::{
 };
 
 const CREATE: &str = "/v1/auth/token/create";
-/// The token of the benchmark: as Tenure's.
+/// The token creation request, equivalent to the one sent to Tenure.
 const BODY: &[u8] = br#"{"ttl":"1h","policies":["default"]}"#;
 
-/// A running cluster.
+/// A running OpenBao cluster.
 pub struct OpenBao {
     cluster: Cluster,
     pool: Pool<Client>,
 }
 
 impl OpenBao {
-    /// Starts `nodes` nodes of a program `bao`, unsealed and all voters, with tokens to look
-    /// up and renew.
+    /// Starts `nodes` unsealed voters from the `bao` executable `program`, and creates the token
+    /// pool.
     ///
     /// # Errors
-    /// What didn't work, for people.
+    /// Fails if the cluster does not start or a request fails.
     pub async fn start(program: &Path, dir: &Path, nodes: usize) -> Outcome<Self> {
         let cluster = Cluster::start(program, dir, nodes).await?;
         let active = cluster.active().await?;
@@ -44,7 +44,7 @@ impl OpenBao {
     /// Measures one operation.
     ///
     /// # Errors
-    /// Nothing could be measured, or OpenBao doesn't have it.
+    /// Fails if no request completed, or OpenBao has no such operation.
     pub async fn measure(
         &self,
         operation: Operation,
@@ -94,7 +94,7 @@ impl System for OpenBao {
 
     async fn connect(&self, node: usize, clients: usize) -> Outcome<Vec<Client>> {
         let addresses = self.cluster.addresses();
-        let address = addresses.get(node).ok_or("there is no such node")?;
+        let address = addresses.get(node).ok_or("node index out of range")?;
         self.clients(*address, clients).await
     }
 
@@ -110,12 +110,12 @@ impl System for OpenBao {
         written.await.map(drop)
     }
 
-    /// Its revocation is answered when all is done.
+    /// OpenBao responds to a revocation only after it has finished the cleanup.
     async fn is_clean(&mut self) -> Outcome<bool> {
         Ok(true)
     }
 
-    /// By the accessors that are left: it counts nothing that would tell.
+    /// Returns the negated number of remaining accessors, because OpenBao has no suitable counter.
     async fn cleared(&mut self) -> Outcome<i64> {
         let mut http = Http::connect(self.cluster.active().await?).await?;
         let path = "/v1/auth/token/accessors?list=true";
@@ -126,7 +126,7 @@ impl System for OpenBao {
     }
 }
 
-/// A client of one node.
+/// A client of one OpenBao node.
 pub struct Client {
     http: Http,
     root: String,
@@ -159,7 +159,7 @@ fn token_of(body: &[u8]) -> Outcome<String> {
     let token = answer["auth"]["client_token"].as_str();
     token
         .map(str::to_owned)
-        .ok_or_else(|| "an answer without a token".to_owned())
+        .ok_or_else(|| "the response contains no token".to_owned())
 }
 
 impl Calls for Client {
@@ -214,6 +214,6 @@ impl Calls for Client {
     }
 
     async fn grant(&mut self) -> Outcome<()> {
-        Err("OpenBao has no such lease".to_owned())
+        Err("OpenBao does not support granting leases directly".to_owned())
     }
 }

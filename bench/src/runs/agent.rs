@@ -1,5 +1,6 @@
-//! Our agent and `bao agent` beside the same node, in turns: what an answer takes that is kept and one that is passed
-//! on, how often the cluster is asked, what memory it costs, and how long a lease is handed out that was revoked.
+//! Compares `tenure agent` and `bao agent` against the same node. It measures the latency of cached
+//! and proxied responses, the number of upstream requests, memory usage, and how long a revoked
+//! lease is still served.
 
 use std::{
     path::{Path, PathBuf},
@@ -21,50 +22,50 @@ use crate::{
     limits::FILL_CLIENTS,
 };
 
-/// How much is asked.
+/// Options of the agent benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// A program `bao` (`.ci/bao` prints one)
+    /// Path to the `bao` executable (`.ci/bao` prints one)
     #[arg(long)]
     openbao: PathBuf,
-    /// Clients at once, for the rates
+    /// Number of concurrent clients for the throughput measurements
     #[arg(long, default_value_t = 64)]
     clients: usize,
-    /// Rounds, of which the medians count
+    /// Number of rounds; the median is reported
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Seconds that are measured, each time
+    /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Answers that are kept when memory is looked at
+    /// Numbers of cached leases at which to measure memory
     #[arg(long, value_delimiter = ',', default_value = "1000,10000")]
     kept: Vec<usize>,
-    /// Seconds after which a revoked lease is waited for no longer
+    /// Maximum time to wait for a revoked lease to be evicted, in seconds
     #[arg(long, default_value_t = 5)]
     patience: u64,
 }
 
-/// Equal requests that come at once.
+/// Number of identical concurrent requests in the deduplication test.
 const EQUAL: usize = 1_000;
-/// Memory is looked at so long after the last request.
+/// Delay between the last request and a memory measurement.
 const SETTLE: Duration = Duration::from_secs(3);
 
-/// What was seen of one agent.
+/// The results for one agent.
 #[derive(Default)]
 struct Seen {
-    /// Hits, one client.
+    /// Cache hits with one client.
     one: Vec<Sample>,
-    /// Hits, many clients.
+    /// Cache hits with many clients.
     hits: Vec<Sample>,
-    /// What is passed on, many clients.
+    /// Proxied requests with many clients.
     plain: Vec<Sample>,
-    /// Calls to the cluster for equal requests at once.
+    /// Upstream requests caused by the identical concurrent requests.
     equal: u64,
-    /// How long a lease was handed out that was revoked.
+    /// How long a revoked lease was still served.
     stale: Option<Duration>,
-    /// MiB with nothing kept, and then with more and more.
+    /// Memory in MiB with an empty cache, and then at each cache size.
     mib: Vec<u64>,
-    /// Calls to the cluster for what is kept at last.
+    /// Upstream requests needed to fill the cache to its final size.
     filling: u64,
 }
 
@@ -87,10 +88,10 @@ impl Worker for Asking {
     }
 }
 
-/// Prints a table.
+/// Runs the benchmark and prints a table.
 ///
 /// # Errors
-/// Something was refused, or the cache wasn't used.
+/// Fails if a request fails, or a cached request reaches the cluster.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let folder = folder(dir)?;
     let upstream = Upstream::start(folder.path(), &arguments.openbao).await?;
@@ -152,24 +153,27 @@ async fn rates(
         }
         let sample = measure(workers, window).await?;
         if let Some(reason) = &sample.first_failure {
-            return Err(format!("{} calls failed: {reason}", sample.failures));
+            return Err(format!("{} requests failed: {reason}", sample.failures));
         }
         samples.push(sample);
     }
     match upstream.calls(true).await? - before {
         0 => Ok(()),
-        calls => Err(format!("{calls} of the hits went to the cluster")),
+        calls => Err(format!(
+            "{calls} requests that should have been cache hits reached the cluster"
+        )),
     }
 }
 
-/// Equal requests for something new, all at once: how many go to the cluster.
+/// Sends identical concurrent requests for an uncached lease, and returns how many reach the
+/// cluster.
 async fn equal(upstream: &Upstream, agent: &Agent) -> Outcome<u64> {
     let before = upstream.calls(true).await?;
     ask_all(agent, EQUAL, |_| format!("{LEASED}/equal")).await?;
     Ok(upstream.calls(true).await? - before)
 }
 
-/// Asks for so many leases.
+/// Requests `count` leases through the agent.
 async fn ask_all(
     agent: &Agent,
     count: usize,
@@ -190,12 +194,13 @@ async fn ask_all(
         });
     }
     while let Some(ended) = clients.join_next().await {
-        ended.map_err(|error| format!("a client broke: {error}"))??;
+        ended.map_err(|error| format!("a client task failed: {error}"))??;
     }
     Ok(())
 }
 
-/// How long an agent hands out a lease that root has revoked at the cluster. `None`: longer than is waited.
+/// Returns how long the agent still serves a lease that was revoked at the cluster, or `None` on
+/// timeout.
 async fn stale(upstream: &Upstream, agent: &Agent, patience: u64) -> Outcome<Option<Duration>> {
     let mut http = agent.connect().await?;
     let lease = agent.lease(&mut http, LEASED).await?;
@@ -213,7 +218,7 @@ async fn stale(upstream: &Upstream, agent: &Agent, patience: u64) -> Outcome<Opt
     Ok(None)
 }
 
-/// A new agent is given more and more to keep.
+/// Measures the memory of a new agent as its cache grows.
 async fn memory(upstream: &Upstream, maker: Maker, seen: &mut Seen, kept: &[usize]) -> Outcome<()> {
     let agent = upstream.agent(maker).await?;
     sleep(SETTLE).await;
@@ -246,29 +251,29 @@ fn print(arguments: &Arguments, ours: &Seen, bao: &Seen) {
         Sample::median(ours.one.clone()),
         Sample::median(bao.one.clone()),
     ) {
-        fewer("a hit, one client: p50, ms", ours.p50_ms, bao.p50_ms, 3);
+        fewer("cache hit, one client: p50, ms", ours.p50_ms, bao.p50_ms, 3);
         fewer("… p99, ms", ours.p99_ms, bao.p99_ms, 3);
     }
     for (what, ours, bao) in [
-        ("hits", &ours.hits, &bao.hits),
-        ("reads of `kv`, passed on", &ours.plain, &bao.plain),
+        ("cache hits", &ours.hits, &bao.hits),
+        ("proxied `kv` reads", &ours.plain, &bao.plain),
     ] {
         let (Some(ours), Some(bao)) = (Sample::median(ours.clone()), Sample::median(bao.clone()))
         else {
             continue;
         };
         let bound = match ours.is_generator_bound() {
-            true => " (at least: the generator was busy)",
+            true => " (lower bound: the load generator was saturated)",
             false => "",
         };
-        let what = format!("{what} a second, {clients} clients{bound}");
+        let what = format!("{what} per second, {clients} clients{bound}");
         row(&what, ours.rate, bao.rate, 0, ours.rate / bao.rate);
         fewer("… p99, ms", ours.p99_ms, bao.p99_ms, 2);
     }
-    let calls = format!("calls to the cluster for {EQUAL} equal requests at once");
+    let calls = format!("upstream requests for {EQUAL} identical concurrent requests");
     fewer(&calls, ours.equal as f64, bao.equal as f64, 0);
     if let Some(most) = kept.last() {
-        let calls = format!("calls to the cluster for {most} leases");
+        let calls = format!("upstream requests for {most} leases");
         fewer(&calls, ours.filling as f64, bao.filling as f64, 0);
     }
     let held = std::iter::once(&0).chain(kept);
@@ -281,5 +286,5 @@ fn print(arguments: &Arguments, ours: &Seen, bao: &Seen) {
         None => format!("longer than {} s", arguments.patience),
     };
     let (ours, bao) = (stale(ours.stale), stale(bao.stale));
-    println!("| a lease that was revoked at the cluster is handed out for | {ours} | {bao} | |");
+    println!("| time for which a revoked lease is still served | {ours} | {bao} | |");
 }

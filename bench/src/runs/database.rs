@@ -1,5 +1,6 @@
-//! Users of a real PostgreSQL: many that are due at once, and many more that come due while it is away for a day. How long
-//! the last one takes to go, what lookups take meanwhile, and what memory it costs.
+//! Benchmarks the revocation of users in a real PostgreSQL: many that expire or are revoked at
+//! once, and more that expire during a day-long outage. It measures the time until the last user is
+//! dropped, concurrent lookup latency, and memory usage.
 
 use std::{
     path::Path,
@@ -24,48 +25,49 @@ use crate::{
     tenure::{Leases, Tenure, Token, Users},
 };
 
-/// With how many.
+/// Options of the database benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Users that are due at once; 0: none
+    /// Number of users that expire at once; 0 skips this test
     #[arg(long, default_value_t = 10_000)]
     count: usize,
-    /// Users that are revoked by one call, while another database is away; 0: none
+    /// Number of users revoked by one request while another database is down; 0 skips this test
     #[arg(long, default_value_t = 10_000)]
     revoked: usize,
-    /// Users that come due while the database is away for a day; 0: none
+    /// Number of users that expire during a day-long database outage; 0 skips this test
     #[arg(long, default_value_t = 100_000)]
     away: usize,
-    /// Nodes of the cluster
+    /// Number of cluster nodes
     #[arg(long, default_value_t = 3)]
     nodes: usize,
-    /// Lookups a second beside it
+    /// Concurrent token lookups per second
     #[arg(long, default_value_t = 1_000)]
     lookups: u32,
-    /// How many users are made a second at least: the more, the shorter the run
+    /// Minimum expected rate of user creation, per second; a higher value shortens the run
     #[arg(long, default_value_t = 100)]
     made: u32,
-    /// Fail when the last one of those that are due at once is gone later than so many seconds after
+    /// Fail if dropping all expired or revoked users takes longer than this many seconds
     #[arg(long, default_value_t = 120)]
     limit_seconds: u64,
-    /// Fail when the active node takes so many MiB more than while the leases lived. Ending
-    /// them reads their records, so the default is the size of the state's cache
+    /// Fail if the active node's memory grows by more than this many MiB after the leases expire.
+    /// Expiration reads their records, so the default is the size of the state cache
     #[arg(long, default_value_t = STATE_CACHE_BYTES as u64 >> 20)]
     limit_mib: u64,
 }
 
-/// How often the database is asked who is left.
+/// How often to poll the database for remaining users.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long lookups are measured before. What follows takes half a minute, so this is longer than in other runs.
+/// How long to measure baseline lookup latency. It is longer than in other benchmarks, because the
+/// event takes about 30 seconds.
 const CALM: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
-/// What takes longer has failed.
+/// Timeout for each phase.
 const BOUND: Duration = Duration::from_secs(3_600);
-/// The user of the connections, and its password.
+/// The username and password of the database connections.
 const ADMIN: (&str, &str) = ("admin", "admin-pw");
 const ADMIN_IS_MADE: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
     CREATE ROLE app; GRANT app TO admin WITH ADMIN OPTION";
-/// Drops all users, as Tenure does.
+/// Drops all users with the statements that Tenure uses.
 const DROP_ALL: &str = "DO $$ DECLARE one name; done int := 0; BEGIN
     FOR one IN SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%' LOOP
     EXECUTE format('ALTER ROLE %I NOLOGIN', one); EXECUTE format('GRANT %I TO CURRENT_USER', one);
@@ -73,17 +75,17 @@ const DROP_ALL: &str = "DO $$ DECLARE one name; done int := 0; BEGIN
     EXECUTE format('REASSIGN OWNED BY %I TO CURRENT_USER', one); EXECUTE format('DROP OWNED BY %I', one);
     EXECUTE format('DROP ROLE %I', one); done := done + 1; IF done % 32 = 0 THEN COMMIT; END IF;
     END LOOP; END $$";
-/// Waiting for the database costs no memory: this is room for noise.
+/// Allowance for noise. Memory should not grow at all while the database is down.
 const WAITING_GROWTH_MIB_MAX: u64 = 8;
-/// Users of the database that is away while others are revoked.
+/// Number of users in the database that is down during the revocation test.
 const OTHERS: usize = 100;
-/// Leases that each node is asked about.
+/// Number of leases to check on each node.
 const SAMPLED: usize = 20;
 
-/// Prints one line for each number.
+/// Runs the enabled tests and prints their results.
 ///
 /// # Errors
-/// Users were left too long, or took too much memory.
+/// Fails if dropping the users takes too long or uses too much memory.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let folder = folder(dir)?;
     let mut database = Postgres::start_quiet(folder.path())?;
@@ -99,7 +101,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     }
     drop(tenure);
     if arguments.away > 0 {
-        // A clock that can be set costs a system call for each look, which would show in the lookups above.
+        // An adjustable clock costs a system call per read, which would distort the lookup
+        // latencies above.
         let options = ServerOptions {
             clocks: true,
             ..options
@@ -110,7 +113,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     Ok(())
 }
 
-/// Starts a cluster that makes users of this database by the role `app`.
+/// Starts a cluster whose `app` role creates users in this database.
 async fn start(dir: &Path, options: ServerOptions, database: &Postgres) -> Outcome<Tenure> {
     let mut tenure = Tenure::start_with(dir, options).await?;
     tenure.write_maker().await?;
@@ -124,7 +127,7 @@ async fn start(dir: &Path, options: ServerOptions, database: &Postgres) -> Outco
     Ok(tenure)
 }
 
-/// A connection of this name, and a role of the same one.
+/// Configures a database connection and a role, both called `name`.
 async fn connect(tenure: &mut Tenure, database: &Postgres, name: &str) -> Outcome<()> {
     let active = tenure.active().await?;
     let connection = serde_json::json!({
@@ -134,7 +137,7 @@ async fn connect(tenure: &mut Tenure, database: &Postgres, name: &str) -> Outcom
         "username": ADMIN.0,
         "password": ADMIN.1,
         "allowed_roles": "*",
-        // To hash passwords would take most of the run: what is measured is the end of users.
+        // Password hashing would dominate the run, which is meant to measure revocation.
         "password_authentication": "password",
     });
     let role = serde_json::json!({
@@ -152,7 +155,8 @@ async fn connect(tenure: &mut Tenure, database: &Postgres, name: &str) -> Outcom
     Ok(())
 }
 
-/// Makes users whose leases all end with one batch token, and says when the first of them may.
+/// Creates users whose leases all expire with one batch token. Returns the earliest possible expiry
+/// time, the leases and the token.
 async fn make(
     tenure: &mut Tenure,
     (role, count): (&'static str, usize),
@@ -166,12 +170,13 @@ async fn make(
     let began = Instant::now();
     let made = fill(makers, count, move || ttl).await?;
     let rate = count as f64 / began.elapsed().as_secs_f64();
-    println!("made: {count} users, {rate:.0} a second");
-    // Lives are whole seconds, so a lease ends up to a second before its token.
+    println!("created {count} users, {rate:.0} per second");
+    // TTLs are whole seconds, so a lease can expire up to one second before its token.
     Ok((owner.due_from - Duration::from_secs(1), made, owner.thing))
 }
 
-/// The same work for the database, without Tenure: what lookups take beside it is the machine's doing.
+/// Runs the same database work without Tenure, as a baseline for its effect on lookups on this
+/// machine.
 async fn without_tenure(
     tenure: &Tenure,
     database: &Postgres,
@@ -186,7 +191,8 @@ async fn without_tenure(
     let (calm, began) = (foreground.take()?, Instant::now());
     ask(database, DROP_ALL.to_owned()).await?;
     println!(
-        "the same users dropped by psql alone: {count} within {}; lookups, p50 / p99 in ms: {calm} before, {} meanwhile",
+        "baseline: psql dropped {count} users in {}; lookup p50 / p99 in ms: {calm} before, \
+         {} during",
         milliseconds(began.elapsed()),
         foreground.take()?
     );
@@ -201,7 +207,7 @@ async fn at_once(tenure: &mut Tenure, database: &Postgres, arguments: &Arguments
     let calm_from = due.checked_sub(CALM).filter(|from| *from > Instant::now());
     sleep_until(
         calm_from
-            .ok_or("filling took too long: give a lower --made")?
+            .ok_or("creating the users took too long; use a lower --made")?
             .into(),
     )
     .await;
@@ -211,8 +217,8 @@ async fn at_once(tenure: &mut Tenure, database: &Postgres, arguments: &Arguments
     no_user_is_left(database).await?;
     let (took, during) = (due.elapsed(), foreground.take()?);
     println!(
-        "due at once: {count} users, the last one gone after {}; lookups, p50 / p99 in ms: {calm} before, {during} \
-         meanwhile",
+        "mass expiry: {count} users, the last dropped after {}; lookup p50 / p99 in ms: \
+         {calm} before, {during} during",
         milliseconds(took)
     );
     in_time(took, arguments)
@@ -221,11 +227,14 @@ async fn at_once(tenure: &mut Tenure, database: &Postgres, arguments: &Arguments
 fn in_time(took: Duration, arguments: &Arguments) -> Outcome<()> {
     match took <= Duration::from_secs(arguments.limit_seconds) {
         true => Ok(()),
-        false => Err(format!("it took longer than {} s", arguments.limit_seconds)),
+        false => Err(format!(
+            "dropping the users took longer than {} s",
+            arguments.limit_seconds
+        )),
     }
 }
 
-/// One call ends all users of a mount, while the database of another one of its connections is away.
+/// Revokes all users of a mount with one request, while one of its two databases is down.
 async fn revoked(
     tenure: &mut Tenure,
     (database, folder): (&Postgres, &Path),
@@ -249,7 +258,7 @@ async fn revoked(
         for mut users_of in Users::of(tenure.clients(node, 1).await?, &owner, "app") {
             for user in sample(&users, SAMPLED) {
                 if !users_of.refuses(&user.thing).await? {
-                    return Err(format!("node {node} renewed a lease that was revoked"));
+                    return Err(format!("node {node} renewed a revoked lease"));
                 }
             }
         }
@@ -257,9 +266,9 @@ async fn revoked(
     no_user_is_left(database).await?;
     let (took, during) = (began.elapsed(), foreground.take()?);
     println!(
-        "revoked by their prefix: {} users, refused on all nodes from the answer on, which came after {}; the last one \
-         gone after {}, while the database of {OTHERS} others was away; lookups, p50 / p99 in ms: {calm} before, \
-         {during} meanwhile",
+        "prefix revocation: {} users, rejected on all nodes once the request returned after \
+         {}; the last dropped after {}, while another database with {OTHERS} users was down; \
+         lookup p50 / p99 in ms: {calm} before, {during} during",
         arguments.revoked,
         milliseconds(answered),
         milliseconds(took)
@@ -268,7 +277,7 @@ async fn revoked(
     let back = Instant::now();
     no_user_is_left(&other).await?;
     println!(
-        "the others were gone {} after theirs was back",
+        "the other database's users were dropped {} after it came back",
         milliseconds(back.elapsed())
     );
     in_time(took, arguments)
@@ -284,7 +293,7 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
     let restarted = memory_mib(tenure).await?;
     let (mut most, began) = (0, Instant::now());
     let wanted = i64::try_from(count).unwrap_or(i64::MAX);
-    until("all leases have ended", BOUND, async || {
+    until("all leases have expired", BOUND, async || {
         most = most.max(memory_mib(tenure).await?);
         match tenure.cleared().await? {
             cleared if cleared >= wanted => Ok(()),
@@ -293,7 +302,7 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
     })
     .await?;
     let (ended, queued) = (began.elapsed(), memory_mib(tenure).await?);
-    // It is tried again and again.
+    // Tenure keeps retrying during this time.
     for _ in 0..30 {
         sleep(Duration::from_secs(1)).await;
         most = most.max(memory_mib(tenure).await?);
@@ -301,29 +310,33 @@ async fn away(tenure: &mut Tenure, database: &mut Postgres, arguments: &Argument
     let waited = memory_mib(tenure).await?;
     database.resume()?;
     let (back, mut draining) = (Instant::now(), 0);
-    until("all users are gone", BOUND, async || {
+    until("all users are dropped", BOUND, async || {
         draining = draining.max(memory_mib(tenure).await?);
         is_empty(database).await
     })
     .await?;
     println!(
-        "away for a day: {count} leases ended within {}; the active node took {before} MiB while they lived, \
-         {restarted} MiB after its restart, {most} MiB at most while the database was away ({queued} once all had ended, \
-         {waited} half a minute later), and {draining} MiB at most after that; all users were gone {} after the database was back",
+        "day-long outage: {count} leases expired within {}; the active node used {before} \
+         MiB before they expired, {restarted} MiB after its restart, at most {most} MiB \
+         during the outage ({queued} once all had expired, {waited} 30 s later), and at most \
+         {draining} MiB afterwards; all users were dropped {} after the database came back",
         milliseconds(ended),
         milliseconds(back.elapsed())
     );
     if waited > queued + WAITING_GROWTH_MIB_MAX {
-        return Err("memory grew while the users waited".to_owned());
+        return Err("memory grew while the revocations were queued".to_owned());
     }
     match most.max(draining) <= before + arguments.limit_mib {
         true => Ok(()),
-        false => Err(format!("it took more than {} MiB", arguments.limit_mib)),
+        false => Err(format!(
+            "memory grew by more than {} MiB",
+            arguments.limit_mib
+        )),
     }
 }
 
 async fn no_user_is_left(database: &Postgres) -> Outcome<()> {
-    until("all users are gone", BOUND, async || {
+    until("all users are dropped", BOUND, async || {
         is_empty(database).await
     })
     .await
@@ -334,12 +347,12 @@ async fn is_empty(database: &Postgres) -> Outcome<()> {
     let left = "SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-%'";
     match ask(database, left.to_owned()).await? {
         left if left == "0" => Ok(()),
-        left => Err(format!("{left} users")),
+        left => Err(format!("{left} users remain")),
     }
 }
 
-/// Runs a statement as the user of the connections, by a process of its own. Lookups go on meanwhile: they come from
-/// this thread.
+/// Runs a statement as the connections' user, in a separate process. It does not block this thread,
+/// which also sends the lookups.
 async fn ask(database: &Postgres, statement: String) -> Outcome<String> {
     let mut client = database.as_user(ADMIN.0, ADMIN.1, &statement);
     let said = tokio::task::spawn_blocking(move || client.output()).await;
@@ -351,7 +364,7 @@ async fn ask(database: &Postgres, statement: String) -> Outcome<String> {
     }
 }
 
-/// What the active node takes for itself: pages of files don't count.
+/// Returns the active node's anonymous memory in MiB, which excludes file-backed pages.
 async fn memory_mib(tenure: &mut Tenure) -> Outcome<u64> {
     let active = tenure.node(Through::Active).await?;
     let pid = tenure.cluster.node_mut(active)?.process()?.pid();

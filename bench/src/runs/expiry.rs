@@ -1,7 +1,9 @@
-//! Many tokens, tokens with a child each, or leases that are due at once on three nodes: whether
-//! every node refuses them from their time on, how late they are cleared away, and what lookups
-//! take meanwhile. Tokens live for whole seconds and are due within one; the leases of a batch
-//! token end in one millisecond, with it.
+//! Benchmarks mass expiry on three nodes: of tokens, of tokens with one child each, and of leases.
+//! It checks that every node rejects them on time, and measures the cleanup delay and concurrent
+//! lookup latency.
+//!
+//! Token TTLs are whole seconds, so the tokens expire within one second. The leases belong to one
+//! batch token and expire with it, in the same millisecond.
 
 use std::{
     path::{Path, PathBuf},
@@ -21,49 +23,50 @@ use crate::{
     tenure::{Leases, Tenure},
 };
 
-/// With how many.
+/// Options of the expiry benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Tokens that are due at once, and then leases
+    /// Numbers of tokens, and then of leases, that expire at once
     #[arg(long, value_delimiter = ',', default_value = "10000,50000")]
     count: Vec<usize>,
-    /// Lookups a second beside it
+    /// Concurrent token lookups per second
     #[arg(long, default_value_t = 1_000)]
     lookups: u32,
-    /// How many are made a second at least: the more, the shorter the run
+    /// Minimum expected creation rate, per second; a higher value shortens the run
     #[arg(long, default_value_t = 1_000)]
     made: u32,
-    /// The program `bao`; without it OpenBao is left out
+    /// Path to the `bao` executable; if omitted, OpenBao is skipped
     #[arg(long)]
     openbao: Option<PathBuf>,
-    /// OpenBao's tokens
+    /// Number of tokens for OpenBao
     #[arg(long, default_value_t = 10_000)]
     openbao_count: usize,
-    /// OpenBao makes so many a second at least
+    /// Minimum expected creation rate for OpenBao, per second
     #[arg(long, default_value_t = 250)]
     openbao_made: u32,
-    /// Fail when the last one is later than so many seconds for each 10,000
+    /// Fail if cleanup lags by more than this many seconds per 10,000 records
     #[arg(long, default_value_t = 5)]
     limit_seconds: u64,
 }
 
-/// Records that all nodes are asked about.
+/// Number of records to check on every node.
 const SAMPLED: usize = 200;
-/// The cluster's time follows the median of its nodes' clocks, as the nodes hear of them: it may be
-/// so much behind this clock, and what ends by it ends so much later.
+/// How far cluster time may lag this process's clock, which delays expiry by as much. Cluster time
+/// follows the median of the nodes' reported clocks.
 const CLOCKS_DIFFER: Duration = Duration::from_millis(100);
-/// From the end of the calm part until the first is due.
+/// Gap between the end of the baseline measurement and the first expiry.
 const BEFORE: Duration = Duration::from_millis(500);
 
-/// Prints one line for each number.
+/// Runs the benchmark and prints one row for each scenario and count.
 ///
 /// # Errors
-/// A node accepted what had ended, or it was cleared away too late.
+/// Fails if a node accepts an expired record, or cleanup takes too long.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     println!(
-        "Three nodes; {} lookups a second through all of them, p50 / p99 in ms from when each was \
-         due.\n\n| what | due | within | accepted until, after their time | late, p50 | p99 | last | \
-         lookups, calm | lookups, clean-up |\n|---|---|---|---|---|---|---|---|---|",
+        "Three nodes, with {} lookups per second across them. Lookup latency is p50 / p99 \
+         in ms from each lookup's scheduled time.\n\n| scenario | records | expire within | \
+         accepted after expiry | cleanup delay, p50 | p99 | max | lookups, baseline | \
+         lookups, during cleanup |\n|---|---|---|---|---|---|---|---|---|",
         arguments.lookups
     );
     let folder = folder(dir)?;
@@ -92,7 +95,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     Ok(())
 }
 
-/// What came out.
+/// The results of one scenario.
 struct Row {
     what: String,
     count: usize,
@@ -104,7 +107,7 @@ struct Row {
 }
 
 impl Row {
-    /// How late all but a part of them were cleared away.
+    /// Returns the cleanup delay at the given quantile.
     fn late(&self, part: f64) -> Duration {
         let index = (self.late.len() as f64 * part) as usize;
         let last = self.late.len().saturating_sub(1);
@@ -113,7 +116,7 @@ impl Row {
 
     fn print(&self) {
         println!(
-            "| {} | {} | {} | {} ({} asked) | {} | {} | {} | {} | {} |",
+            "| {} | {} | {} | {} ({} checks) | {} | {} | {} | {} | {} |",
             self.what,
             self.count,
             milliseconds(self.within),
@@ -130,25 +133,26 @@ impl Row {
     fn judge(&self, bound: Duration) -> Outcome<()> {
         if self.asked.count == 0 || self.asked.accepted > CLOCKS_DIFFER {
             return Err(format!(
-                "accepted {} after its time, of {} asked",
+                "expiry check failed: records were accepted up to {} after expiry, in {} checks",
                 milliseconds(self.asked.accepted),
                 self.asked.count
             ));
         }
         match self.late(1.0) <= bound {
             true => Ok(()),
-            false => Err(format!("the last one was later than {bound:?}")),
+            false => Err(format!("the cleanup delay exceeded {bound:?}")),
         }
     }
 }
 
-/// The instant at which `count` that are made at this rate can be due.
+/// Returns an expiry time that leaves enough time to create `count` records at the given rate and
+/// measure the baseline.
 fn instant(count: usize, made: u32) -> Instant {
     let fill = Duration::from_secs(1) * u32::try_from(count).unwrap_or(u32::MAX) / made.max(1);
     Instant::now() + fill + CALM + BEFORE + Duration::from_secs(2)
 }
 
-/// Whole seconds that end after the instant.
+/// Returns a TTL in whole seconds that expires just after `instant`.
 fn seconds_to(instant: Instant) -> Duration {
     let left = instant.saturating_duration_since(Instant::now());
     Duration::from_secs(left.as_secs() + 1)
@@ -167,7 +171,7 @@ async fn tokens<S: System>(system: &mut S, count: usize, made: u32, lookups: u32
     measure(system, what, all, checkers, lookups).await
 }
 
-/// Tokens with a child each, which ends with them: half of them are due.
+/// Creates `count / 2` expiring tokens with one child each, which terminates with its parent.
 async fn trees(tenure: &mut Tenure, count: usize, made: u32, lookups: u32) -> Outcome<Row> {
     let (active, half) = (tenure.active().await?, count / 2);
     let end = instant(count, made);
@@ -217,14 +221,14 @@ async fn measure<S: System, M: Maker>(
 ) -> Outcome<Row> {
     all.sort_by_key(|made| made.due_from);
     let (Some(first), Some(last)) = (all.first(), all.last()) else {
-        return Err("nothing is due".to_owned());
+        return Err("no records were created".to_owned());
     };
     let (first, last) = (first.due_from, last.due_from);
     let sampled = sample(&all, SAMPLED);
     for checker in &mut checkers {
         for made in sampled.iter().take(5) {
             if checker.refuses(&made.thing).await? {
-                return Err("a node refuses what hasn't ended".to_owned());
+                return Err("a node rejected a record that has not expired".to_owned());
             }
         }
     }
@@ -232,7 +236,7 @@ async fn measure<S: System, M: Maker>(
     let calm_until = first
         .checked_sub(BEFORE)
         .filter(|until| *until > Instant::now() + CALM)
-        .ok_or("filling took too long: give a lower --made")?;
+        .ok_or("creating the records took too long; use a lower --made")?;
     sleep_until((calm_until - CALM).into()).await;
     foreground.take()?;
     sleep_until(calm_until.into()).await;
@@ -241,14 +245,14 @@ async fn measure<S: System, M: Maker>(
     sleep_until(first.into()).await;
     foreground.take()?;
     let questions = tokio::task::spawn_local(ask(checkers, sampled, last));
-    // How many were gone, and when that was seen.
+    // Observations of how many records had been deleted at what time.
     let mut gone = Vec::new();
     let bound = Duration::from_secs(600);
     let wanted = i64::try_from(all.len()).unwrap_or(i64::MAX);
-    until("all are cleared away", bound, async || {
+    until("all expired records are deleted", bound, async || {
         let mut count = system.cleared().await? - before;
         if count >= wanted && !system.is_clean().await? {
-            // What hung on the last ones is still there.
+            // The children of the last tokens are still being cleaned up.
             count = wanted - 1;
         }
         gone.push((Instant::now(), count));
@@ -276,15 +280,15 @@ async fn measure<S: System, M: Maker>(
     Ok(row)
 }
 
-/// What nodes said of what has ended.
+/// The results of checking expired records on all nodes.
 #[derive(Default)]
 struct Asked {
     count: usize,
-    /// How long after its time something was still accepted.
+    /// The longest time after its expiry at which a record was accepted.
     accepted: Duration,
 }
 
-/// Asks all nodes about what has ended, a second longer than the last of them lives.
+/// Checks expired records on all nodes, until one second after the last expiry.
 async fn ask<M: Maker>(
     mut checkers: Vec<M>,
     sampled: Vec<Made<M::Thing>>,
@@ -313,7 +317,7 @@ async fn ask<M: Maker>(
     Ok(asked)
 }
 
-/// How late each was seen to be gone, in order: they go in the order in which they are due.
+/// Returns each record's cleanup delay, sorted. Records are deleted in order of expiry.
 fn lateness<T>(all: &[Made<T>], gone: &[(Instant, i64)]) -> Vec<Duration> {
     let mut looks = gone.iter();
     let mut look = looks.next();

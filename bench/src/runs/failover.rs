@@ -1,5 +1,5 @@
-//! The gap in acknowledged writes when the active node is killed with SIGKILL, seen by
-//! clients that write through the others.
+//! Measures the pause in acknowledged writes when the active node is killed with SIGKILL, as seen
+//! by clients that write through the other nodes.
 
 use std::{
     path::Path,
@@ -11,29 +11,29 @@ use tenure_tests::server_cluster::{Outcome, Traffic};
 use super::{fill, folder, median, milliseconds};
 use crate::{operation::Through, tenure::Tenure};
 
-/// Clients that write.
+/// Number of writing clients.
 const WRITERS: usize = 4;
-/// Writes before the kill, and after the cluster is back.
+/// Number of writes to wait for before the kill, and again after failover.
 const WRITES: u64 = 200;
 
-/// How often, and with how much.
+/// Options of the failover benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Kills
+    /// Number of times to kill the active node
     #[arg(long, default_value_t = 10)]
     rounds: usize,
-    /// Live leases
+    /// Number of live leases
     #[arg(long, default_value_t = 0)]
     leases: usize,
-    /// Fail when a gap is longer than so many milliseconds
+    /// Fail if writes pause for longer than this many milliseconds
     #[arg(long, default_value_t = 1_500)]
     limit_ms: u64,
 }
 
-/// Kills, measures, starts the node again, and so on.
+/// Repeatedly kills the active node, measures the pause and restarts the node.
 ///
 /// # Errors
-/// A gap was too long, or a promise was broken.
+/// Fails if a pause is too long or verification of the writes fails.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let folder = folder(dir)?;
     let mut tenure = Tenure::start(folder.path(), 3, true).await?;
@@ -69,6 +69,9 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     );
     match longest <= Duration::from_millis(arguments.limit_ms) {
         true => Ok(()),
-        false => Err(format!("a gap above {} ms", arguments.limit_ms)),
+        false => Err(format!(
+            "writes paused for longer than {} ms",
+            arguments.limit_ms
+        )),
     }
 }

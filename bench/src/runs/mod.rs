@@ -1,4 +1,4 @@
-//! What can be measured, one file each.
+//! The benchmarks, one per module.
 
 pub mod agent;
 pub mod database;
@@ -22,14 +22,19 @@ use crate::{
     tenure::{Tenure, grant},
 };
 
-/// A folder for data and logs, gone when it is dropped.
+/// Creates a temporary directory for data and logs, which is deleted on drop.
 fn folder(dir: &Path) -> Outcome<TempDir> {
     let mut made = tempfile::Builder::new();
     let made = made.prefix("tenure-bench-").tempdir_in(dir);
-    made.map_err(|error| format!("a folder in {}: {error}", dir.display()))
+    made.map_err(|error| {
+        format!(
+            "failed to create a temporary directory in {}: {error}",
+            dir.display()
+        )
+    })
 }
 
-/// The middle one.
+/// Returns the median duration.
 fn median(times: &mut [Duration]) -> Duration {
     times.sort();
     times.get(times.len() / 2).copied().unwrap_or_default()
@@ -39,14 +44,14 @@ fn milliseconds(time: Duration) -> String {
     format!("{:.0} ms", time.as_secs_f64() * 1_000.0)
 }
 
-/// Grants `count` leases of an hour.
+/// Grants `count` leases with a one-hour TTL.
 async fn fill(tenure: &mut Tenure, count: usize) -> Outcome<()> {
     let node = tenure.node(Through::Active).await?;
     let client = tenure.cluster.root_at(node)?;
     let grants = stream::iter(0..count).map(|_| client.grant_lease(grant(HOUR)));
     let mut grants = grants.buffer_unordered(FILL_CLIENTS);
     while let Some(granted) = grants.next().await {
-        granted.map_err(|error| format!("grant: {error}"))?;
+        granted.map_err(|error| format!("failed to grant a lease: {error}"))?;
     }
     Ok(())
 }

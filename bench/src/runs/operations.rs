@@ -1,5 +1,5 @@
-//! The table: operations a second of Tenure, of the bare stack under it and of OpenBao,
-//! taken in turns in one run.
+//! Measures the throughput of Tenure, the bare stack and OpenBao, alternating between them in one
+//! run.
 
 use std::{
     path::{Path, PathBuf},
@@ -19,46 +19,46 @@ use crate::{
     tenure::{Counted, Tenure},
 };
 
-/// What the table holds.
+/// Options of the throughput benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Clusters of so many nodes
+    /// Cluster sizes to measure
     #[arg(long, value_delimiter = ',', default_value = "3,1")]
     nodes: Vec<usize>,
-    /// So many clients at once
+    /// Numbers of concurrent clients to measure
     #[arg(long, value_delimiter = ',', default_value = "64,16,1")]
     clients: Vec<usize>,
-    /// Seconds that are measured, each time
+    /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Seconds before that
+    /// Warm-up time before each measurement, in seconds
     #[arg(long, default_value_t = 1)]
     warm: u64,
-    /// Times that each point is measured, the systems taking turns; the median is shown
+    /// Number of rounds, in which the systems alternate; the median is reported
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// The program `bao`; without it OpenBao is left out
+    /// Path to the `bao` executable; if omitted, OpenBao is skipped
     #[arg(long)]
     openbao: Option<PathBuf>,
-    /// Only these operations: create, lookup-self, renew-self, revoke, grant-lease
+    /// Operations to measure: create, lookup-self, renew-self, revoke, grant-lease
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = Operation::ALL)]
     operations: Vec<Operation>,
-    /// Leave the bare stack out
+    /// Skip the bare stack
     #[arg(long)]
     no_bare: bool,
-    /// Leave TLS out
+    /// Skip the TLS measurements
     #[arg(long)]
     no_tls: bool,
 }
 
-/// Prints the table.
+/// Runs the benchmark and prints one table for each cluster size and client count.
 ///
 /// # Errors
-/// What didn't work, for people.
+/// Fails if a cluster does not start or a measurement fails.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     println!(
-        "{} s measured after {} s, median of {} rounds; in parentheses p50 / p99 and \
-         the generator's share of a core.\n",
+        "Measured for {} s after a {} s warm-up, median of {} rounds. In parentheses: p50 / \
+         p99 latency and the load generator's CPU usage.\n",
         arguments.seconds, arguments.warm, arguments.rounds
     );
     for nodes in &arguments.nodes {
@@ -68,7 +68,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     Ok(())
 }
 
-/// What takes turns.
+/// The systems that are compared.
 #[derive(Clone, Copy)]
 enum System {
     Plain,
@@ -79,7 +79,7 @@ enum System {
 
 const SYSTEMS: [System; 4] = [System::Plain, System::Bare, System::Tls, System::OpenBao];
 
-/// The clusters that take turns.
+/// The running clusters of all compared systems.
 struct Stage {
     plain: Tenure,
     tls: Option<Tenure>,
@@ -159,8 +159,9 @@ impl Stage {
         let mut samples: [Vec<Sample>; 4] = Default::default();
         let (mut written, mut answered) = (Written::default(), Vec::new());
         for round in 0..rounds.max(1) {
-            // Each round another one goes first, and meets the disk as the last one left it.
-            // Tenure is the first of all: it says how much the bare stack has to write.
+            // Rotate the order in each round, because each system inherits the disk state that the
+            // previous one left. Tenure goes first overall, since it determines how much the bare
+            // stack writes.
             for turn in 0..SYSTEMS.len() {
                 let system = SYSTEMS[(round + turn) % SYSTEMS.len()];
                 let measured = self.one(system, operation, through, clients, window, written);
@@ -184,7 +185,8 @@ impl Stage {
         })
     }
 
-    /// Measures one system, if it takes part; says what Tenure counted.
+    /// Measures one system, if it is enabled. For Tenure without TLS, also returns its server-side
+    /// counts.
     async fn one(
         &mut self,
         system: System,

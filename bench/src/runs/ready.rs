@@ -1,6 +1,6 @@
-//! How long a node that starts takes to serve, by the number of live leases: from its
-//! process to its first answer, from its last share to its first acknowledged write. And how
-//! long clients of three nodes wait when the active one steps down.
+//! Measures startup time for different numbers of live leases: from process start to the first
+//! response, and from the last key share to the first acknowledged write. Also measures the pause
+//! in writes when the active node of three steps down.
 
 use std::{
     path::Path,
@@ -16,30 +16,30 @@ use crate::{
     tenure::{Tenure, request},
 };
 
-/// With how many leases, and how often.
+/// Options of the startup benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Live leases
+    /// Numbers of live leases to measure
     #[arg(long, value_delimiter = ',', default_value = "1000,200000")]
     leases: Vec<usize>,
-    /// Starts, and hand-overs
+    /// Number of restarts, and of step-downs
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Fail when the first write comes later than so many milliseconds after the last share
+    /// Fail if the first write completes more than this many milliseconds after the last key share
     #[arg(long, default_value_t = 1_000)]
     limit_ms: u64,
-    /// Fail when it takes so many times as long with the most leases as with the fewest, and a
-    /// tenth of a second more
+    /// Fail if the time with the most leases exceeds this multiple of the time with the fewest,
+    /// plus 100 ms
     #[arg(long, default_value_t = 2)]
     limit_growth: u32,
 }
 
-/// Prints one line for each number of leases.
+/// Runs the benchmark and prints one row for each number of leases.
 ///
 /// # Errors
-/// What didn't work, for people.
+/// Fails if a request fails, leases are lost, or startup is too slow.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
-    println!("| live leases | start → answers | last share → first write | longest |");
+    println!("| live leases | start → first response | last share → first write | longest |");
     println!("|---|---|---|---|");
     let mut by_leases = Vec::new();
     for leases in &arguments.leases {
@@ -61,9 +61,11 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         );
         by_leases.push((*leases, median(&mut writes)));
         let still = tenure.cluster.client()?.count_leases("").await;
-        let still = still.map_err(|error| format!("count: {error}"))?;
+        let still = still.map_err(|error| format!("failed to count leases: {error}"))?;
         if still != *leases as u64 {
-            return Err(format!("{still} leases are left of {leases}"));
+            return Err(format!(
+                "{still} of {leases} leases remain after the restarts"
+            ));
         }
     }
     let folder = folder(dir)?;
@@ -74,8 +76,8 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     }
     let longest = gaps.iter().max().copied().unwrap_or_default();
     println!(
-        "\nThe active one of three nodes steps down under writes: no write for {} (median of {}), \
-         {} at most",
+        "\nStep-down of the active node of three, under load: writes paused for {} (median \
+         of {}), at most {}",
         milliseconds(median(&mut gaps)),
         arguments.rounds,
         milliseconds(longest)
@@ -83,10 +85,10 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     judge(&arguments, &mut by_leases)
 }
 
-/// What a time may grow by beside its factor: a disk that syncs slowly once.
+/// Allowance on top of the growth factor, for an occasional slow fsync.
 const GROWTH: Duration = Duration::from_millis(100);
 
-/// Ready at once, whatever the number of leases.
+/// Checks that startup is fast and does not grow with the number of leases.
 fn judge(arguments: &Arguments, by_leases: &mut [(usize, Duration)]) -> Outcome<()> {
     by_leases.sort();
     let (Some((_, fewest)), Some((leases, most))) = (by_leases.first(), by_leases.last()) else {
@@ -97,19 +99,20 @@ fn judge(arguments: &Arguments, by_leases: &mut [(usize, Duration)]) -> Outcome<
     match *most <= bound {
         true => Ok(()),
         false => Err(format!(
-            "{} until the first write with {leases} leases: the bound is {}",
+            "the first write took {} with {leases} leases; the limit is {}",
             milliseconds(*most),
             milliseconds(bound)
         )),
     }
 }
 
-/// Clients that write while the active node steps down.
+/// Number of clients that write while the active node steps down.
 const WRITERS: usize = 4;
-/// Writes before it, and after.
+/// Number of writes to wait for before the step-down, and again after it.
 const WRITES: u64 = 200;
 
-/// The longest time without an acknowledged write, from when the active node was asked on.
+/// Makes the active node step down, and returns the longest pause in acknowledged writes after the
+/// request.
 async fn hand_over(tenure: &mut Tenure) -> Outcome<Duration> {
     let active = tenure.node(Through::Active).await?;
     let cluster = &mut tenure.cluster;
@@ -118,7 +121,7 @@ async fn hand_over(tenure: &mut Tenure) -> Outcome<Duration> {
     traffic.wait_acked(WRITES).await?;
     let asked = Instant::now();
     let stepped = cluster.root_at(active)?.step_down().await;
-    stepped.map_err(|error| format!("step down: {error}"))?;
+    stepped.map_err(|error| format!("failed to step down: {error}"))?;
     cluster.wait_active_but(&[active]).await?;
     traffic.wait_acked(WRITES).await?;
     let gap = traffic.longest_gap(asked);
@@ -134,17 +137,17 @@ async fn restart(tenure: &mut Tenure) -> Outcome<(Duration, Duration)> {
     let start = started.elapsed();
     let client = tenure.cluster.node(node)?.client();
     let shares = tenure.keys.quorum().to_vec();
-    let (last, first) = shares.split_last().ok_or("no shares")?;
+    let (last, first) = shares.split_last().ok_or("no key shares")?;
     for share in first {
         let given = client.unseal(share).await;
-        given.map_err(|error| format!("unseal: {error}"))?;
+        given.map_err(|error| format!("failed to unseal: {error}"))?;
     }
     let opened = Instant::now();
     let given = client.unseal(last).await;
-    given.map_err(|error| format!("unseal: {error}"))?;
+    given.map_err(|error| format!("failed to unseal: {error}"))?;
     let root = tenure.cluster.root_at(node)?;
     let root = root.with_retry_window(Duration::ZERO);
-    until("the first write", SOON, async || {
+    until("the first write succeeds", SOON, async || {
         let made = root.create_token(request(HOUR)).await;
         made.map(drop).map_err(|error| error.to_string())
     })

@@ -1,4 +1,5 @@
-//! Full load for minutes: no election without a cause, no failed call.
+//! Applies full load for several minutes, and checks that there is no election and no failed
+//! request.
 
 use std::{
     path::Path,
@@ -15,24 +16,24 @@ use crate::{
     tenure::Tenure,
 };
 
-/// How long.
+/// Options of the steady load test.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Minutes
+    /// Duration of the test, in minutes
     #[arg(long, default_value_t = 10)]
     minutes: u64,
-    /// Clients at once
+    /// Number of concurrent clients
     #[arg(long, default_value_t = 64)]
     clients: usize,
 }
 
-/// One piece of the load; after each the term is looked at.
+/// Duration of one phase of the load. The Raft term is checked after each.
 const PIECE: Duration = Duration::from_secs(15);
 
-/// Runs the load and fails when the term changed or a call failed.
+/// Runs the load.
 ///
 /// # Errors
-/// As said.
+/// Fails if the Raft term changes or a request fails.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     let folder = folder(dir)?;
     let mut tenure = Tenure::start(folder.path(), 3, false).await?;
@@ -52,20 +53,20 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let measured = tenure.measure(operation, Through::Active, arguments.clients, window);
         let (sample, _) = measured.await?;
         if let Some(reason) = sample.first_failure {
-            return Err(format!("{} calls failed: {reason}", sample.failures));
+            return Err(format!("{} requests failed: {reason}", sample.failures));
         }
         let now = terms(&tenure).await?;
         if now != term {
             return Err(format!(
-                "an election without a cause: terms {term:?}, now {now:?}"
+                "spurious election: the terms changed from {term:?} to {now:?}"
             ));
         }
-        println!("{operation}: {:.0} a second, term {term:?}", sample.rate);
+        println!("{operation}: {:.0} per second, terms {term:?}", sample.rate);
         calls += sample.rate * PIECE.as_secs_f64();
         pieces += 1;
     }
     println!(
-        "{} minutes, {} clients, {calls:.0} writes: no election, no failed call",
+        "{} minutes, {} clients, {calls:.0} writes: no elections and no failed requests",
         arguments.minutes, arguments.clients
     );
     Ok(())

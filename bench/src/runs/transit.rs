@@ -1,5 +1,6 @@
-//! Encryption by one node and by three. The nodes share this machine, so what counts isn't how many more there are
-//! a second, but that each node answers what it is asked and passes nothing on.
+//! Measures transit encryption on one node and on three. The nodes share this machine, so
+//! throughput does not scale. The benchmark checks that each node serves its own requests without
+//! forwarding.
 
 use std::{path::Path, time::Duration};
 
@@ -15,19 +16,19 @@ use crate::{
 
 const WRITE: &str = "/tenure.v1.SecretsService/Write";
 const ENCRYPT: &str = "transit/encrypt/bench";
-/// 64 bytes.
+/// A request with 64 bytes of plaintext.
 const PLAINTEXT: &str = r#"{"plaintext":"MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWYwMTIzNDU2Nzg5YWJjZGVmMDEyMzQ1Njc4OWFiY2RlZg=="}"#;
 
-/// What is measured.
+/// Options of the transit benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Clusters of so many nodes
+    /// Cluster sizes to measure
     #[arg(long, value_delimiter = ',', default_value = "1,3")]
     nodes: Vec<usize>,
-    /// Clients of each node
+    /// Number of clients per node
     #[arg(long, default_value_t = 16)]
     clients: usize,
-    /// Seconds that are measured, each time
+    /// Duration of each measurement, in seconds
     #[arg(long, default_value_t = 5)]
     seconds: u64,
 }
@@ -41,14 +42,14 @@ impl Worker for Encrypting {
     }
 }
 
-/// Prints a row for each cluster, and fails when a call left its node.
+/// Runs the benchmark and prints one row for each cluster size.
 ///
 /// # Errors
-/// As said.
+/// Fails if a request fails or is forwarded.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     println!(
-        "| nodes | clients | encryptions/s (p50 / p99 ms) | answered by each node | passed on |\n\
-         |---|---|---|---|---|"
+        "| nodes | clients | encryptions/s (p50 / p99 ms) | served by each node | forwarded \
+         |\n|---|---|---|---|---|"
     );
     for nodes in arguments.nodes {
         let folder = folder(dir)?;
@@ -72,7 +73,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
         let sample = measure(workers, window).await?;
         let after = tenure.scrape().await?;
         if let Some(reason) = sample.first_failure {
-            return Err(format!("{} calls failed: {reason}", sample.failures));
+            return Err(format!("{} requests failed: {reason}", sample.failures));
         }
         let answered = metrics::answered(&before, &after, WRITE);
         let passed_on = metrics::passed_on(&before, &after, WRITE);
@@ -81,7 +82,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
             sample.rate, sample.p50_ms, sample.p99_ms
         );
         if passed_on > 0 || answered.contains(&0) {
-            return Err("a node didn't answer by itself what it was asked".to_owned());
+            return Err("a node forwarded requests or served none itself".to_owned());
         }
     }
     Ok(())

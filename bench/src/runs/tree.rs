@@ -1,7 +1,6 @@
-//! A parent of many tokens, and a prefix with many leases, revoked on three nodes: how long the call
-//! takes beside the revocation of a single token, whether every node refuses at once, how long the
-//! records stay, and what lookups take meanwhile. A node that accepts what was revoked fails the
-//! run.
+//! Benchmarks the revocation of a large token tree and of a prefix with many leases, on three
+//! nodes. It measures the request's latency compared with revoking one token, the cleanup time and
+//! concurrent lookup latency. The run fails if any node accepts a revoked record.
 
 use std::{
     path::{Path, PathBuf},
@@ -22,44 +21,46 @@ use crate::{
     tenure::{Leases, Tenure},
 };
 
-/// With how much.
+/// Options of the revocation benchmark.
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
-    /// Descendants of the parent, and then leases under the prefix
+    /// Numbers of descendant tokens, and then of leases under the prefix
     #[arg(long, value_delimiter = ',', default_value = "10000,100000")]
     count: Vec<usize>,
-    /// Lookups a second beside it
+    /// Concurrent token lookups per second
     #[arg(long, default_value_t = 1_000)]
     lookups: u32,
-    /// The program `bao`; without it OpenBao is left out
+    /// Path to the `bao` executable; if omitted, OpenBao is skipped
     #[arg(long)]
     openbao: Option<PathBuf>,
-    /// Descendants of OpenBao's parent
+    /// Number of descendant tokens for OpenBao
     #[arg(long, default_value_t = 10_000)]
     openbao_count: usize,
-    /// Fail when the records stay longer than so many seconds for each 10,000
+    /// Fail if cleanup takes longer than this many seconds per 10,000 records
     #[arg(long, default_value_t = 10)]
     limit_seconds: u64,
 }
 
-/// Single tokens whose revocation is timed.
+/// Number of single-token revocations to time, as a baseline.
 const LEAVES: usize = 50;
-/// Records that all nodes are asked about.
+/// Number of records to check on every node.
 const SAMPLED: usize = 200;
-/// Where the leases lie.
+/// The path prefix of the leases.
 const PREFIX: &str = "bench/tree";
-/// The gauge of pending revocations is as old as this at most.
+/// Maximum staleness of the pending revocations gauge.
 const GAUGE_AGE: Duration = Duration::from_millis(150);
 
-/// Prints one line for each tree and each prefix.
+/// Runs the benchmark and prints one row for each tree and each prefix.
 ///
 /// # Errors
-/// A node accepted what was revoked, or the records stayed too long.
+/// Fails if a node accepts a revoked record, or cleanup takes too long.
 pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     println!(
-        "Three nodes; {} lookups a second through all of them, p50 / p99 in ms from when each was \
-         due.\n\n| what | records | revoked in | a leaf in | all nodes refuse after | accepted | \
-         records gone after | lookups, calm | lookups, clean-up |\n|---|---|---|---|---|---|---|---|---|",
+        "Three nodes, with {} lookups per second across them. Lookup latency is p50 / p99 \
+         in ms from each lookup's scheduled time.\n\n| scenario | records | revoked in | \
+         single token revoked in | rejected by all nodes after | accepted | records deleted \
+         after | lookups, baseline | lookups, during cleanup \
+         |\n|---|---|---|---|---|---|---|---|---|",
         arguments.lookups
     );
     let folder = folder(dir)?;
@@ -82,7 +83,7 @@ pub async fn run(arguments: Arguments, dir: &Path) -> Outcome<()> {
     Ok(())
 }
 
-/// What came out.
+/// The results of one scenario.
 struct Row {
     what: String,
     count: usize,
@@ -115,21 +116,25 @@ impl Row {
 
     fn judge(&self, bound: Duration) -> Outcome<()> {
         if self.accepted > 0 {
-            return Err(format!("{} that were revoked were accepted", self.accepted));
+            return Err(format!("{} revoked records were accepted", self.accepted));
         }
         match self.gone <= bound {
             true => Ok(()),
-            false => Err(format!("the records stayed longer than {bound:?}")),
+            false => Err(format!("cleanup took longer than {bound:?}")),
         }
     }
 }
 
-/// A parent, its children, and theirs: about as many children as each of them has.
+/// Revokes a two-level tree of `count` descendants, with about equal fan-out at both levels.
 async fn tree<S: System>(system: &mut S, count: usize, lookups: u32) -> Outcome<Row> {
     let active = system.active().await?;
     let hour = || HOUR;
     let parent = fill(makers(system, active, 1, Vec::new()).await?, 1, hour).await?;
-    let parent = parent.first().ok_or("no parent")?.thing.clone();
+    let parent = parent
+        .first()
+        .ok_or("failed to create the parent token")?
+        .thing
+        .clone();
     let branches = count.isqrt().max(1).min(count);
     let from = vec![parent.clone()];
     let mut all = fill(
@@ -142,18 +147,18 @@ async fn tree<S: System>(system: &mut S, count: usize, lookups: u32) -> Outcome<
     let leaves = makers(system, active, FILL_CLIENTS, from).await?;
     all.extend(fill(leaves, count - branches, hour).await?);
     let mut revoker = one(system.connect(active, 1).await?)?;
-    // Its connection is used before its call is timed.
+    // Warm up the connection before timing the revocation.
     revoker.create().await?;
     let mut checkers = Vec::new();
     for node in 0..system.nodes() {
         checkers.extend(makers(system, node, 1, Vec::new()).await?);
     }
-    let what = format!("{}: a parent and its tree", S::NAME);
+    let what = format!("{}: token tree", S::NAME);
     let revoke = async move { revoker.revoke(&parent).await };
     measure(system, what, &all, checkers, revoke, lookups).await
 }
 
-/// Leases of root under one prefix.
+/// Revokes `count` of root's leases under one prefix.
 async fn prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outcome<Row> {
     let active = tenure.active().await?;
     let makers = Leases::of(tenure.connect(active, FILL_CLIENTS).await?, None, PREFIX);
@@ -164,12 +169,12 @@ async fn prefix(tenure: &mut Tenure, count: usize, lookups: u32) -> Outcome<Row>
     }
     let mut revoker = one(Leases::of(tenure.connect(active, 1).await?, None, PREFIX))?;
     let revoke = async move { revoker.revoke_all().await };
-    let what = "Tenure: a prefix of leases".to_owned();
+    let what = "Tenure: lease prefix".to_owned();
     let row = measure(tenure, what, &all, checkers, revoke, lookups).await?;
     let left = tenure.cluster.client()?.count_leases(PREFIX).await;
     match left.map_err(|error| error.to_string())? {
         0 => Ok(row),
-        left => Err(format!("{left} leases are left under the prefix")),
+        left => Err(format!("{left} leases remain under the prefix")),
     }
 }
 
@@ -187,7 +192,7 @@ async fn measure<S: System, M: Maker>(
     for checker in &mut checkers {
         for thing in sampled.iter().take(1) {
             if checker.refuses(thing).await? {
-                return Err("a node refuses what isn't revoked".to_owned());
+                return Err("a node rejected a record that has not been revoked".to_owned());
             }
         }
     }
@@ -203,11 +208,11 @@ async fn measure<S: System, M: Maker>(
     sleep(GAUGE_AGE).await;
     let bound = Duration::from_secs(600);
     until(
-        "the records are cleared away",
+        "the revoked records are deleted",
         bound,
         async || match system.is_clean().await? {
             true => Ok(()),
-            false => Err("there are some".to_owned()),
+            false => Err("cleanup is still pending".to_owned()),
         },
     )
     .await?;
@@ -229,8 +234,8 @@ async fn measure<S: System, M: Maker>(
     Ok(row)
 }
 
-/// How many of these some node takes, all nodes asked at once, and when each of them had answered
-/// its first question.
+/// Checks the sampled records on all nodes concurrently. Returns how many were accepted, and the
+/// time until every node had responded to its first check.
 async fn ask<M: Maker>(
     checkers: Vec<M>,
     sampled: Vec<M::Thing>,
@@ -250,13 +255,13 @@ async fn ask<M: Maker>(
     }
     let (mut accepted, mut asked) = (0, Duration::ZERO);
     while let Some(one) = tasks.join_next().await {
-        let (more, first) = one.map_err(|error| format!("a checker broke: {error}"))??;
+        let (more, first) = one.map_err(|error| format!("a checker task failed: {error}"))??;
         (accepted, asked) = (accepted + more, asked.max(first));
     }
     Ok((accepted, asked))
 }
 
-/// The median time to revoke a token that has nothing below it.
+/// Returns the median time to revoke a token without children.
 async fn leaf<S: System>(system: &mut S) -> Outcome<Duration> {
     let active = system.active().await?;
     let mut calls = one(system.connect(active, 1).await?)?;

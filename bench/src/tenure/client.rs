@@ -1,4 +1,4 @@
-//! Tenure's calls, over one channel.
+//! The benchmark's requests to Tenure, over one gRPC channel.
 
 use std::time::{Duration, Instant};
 
@@ -27,12 +27,12 @@ use crate::{
 
 fn bearer(token: &str) -> Outcome<MetadataValue<Ascii>> {
     let mut value = MetadataValue::try_from(format!("Bearer {token}"))
-        .map_err(|_| "a token that is no header value".to_owned())?;
+        .map_err(|_| "the token is not a valid header value".to_owned())?;
     value.set_sensitive(true);
     Ok(value)
 }
 
-/// A request for a token of the benchmark.
+/// Returns the benchmark's token creation request.
 pub fn request(ttl: Duration) -> CreateTokenRequest {
     CreateTokenRequest {
         policies: vec!["default".to_owned()],
@@ -41,7 +41,7 @@ pub fn request(ttl: Duration) -> CreateTokenRequest {
     }
 }
 
-/// A lease of the benchmark.
+/// Returns the benchmark's lease grant request.
 pub fn grant(ttl: Duration) -> GrantLeaseRequest {
     GrantLeaseRequest {
         path: "bench/service".to_owned(),
@@ -67,7 +67,7 @@ fn failed(status: Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
 }
 
-/// A token, and the header that it goes in.
+/// A token and its authorization header.
 #[derive(Clone)]
 pub struct Token {
     text: String,
@@ -83,7 +83,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client that calls as root.
+    /// Creates a client that uses the root token.
     pub(super) fn new(channel: &Channel, root: &str) -> Outcome<Self> {
         Ok(Self {
             tokens: TokenServiceClient::new(channel.clone()),
@@ -93,10 +93,10 @@ impl Client {
         })
     }
 
-    /// Root writes to a path; `data` is the text of a JSON object.
+    /// Writes the JSON object `data` to a path, as root.
     ///
     /// # Errors
-    /// It was refused.
+    /// Fails if the request fails.
     pub async fn write(&mut self, path: &str, data: &str) -> Outcome<()> {
         let call = WriteRequest {
             path: path.to_owned(),
@@ -107,10 +107,10 @@ impl Client {
         answer.map(drop).map_err(failed)
     }
 
-    /// Root makes a batch token that may put something on lease.
+    /// Creates a batch token that may obtain leases, as root.
     ///
     /// # Errors
-    /// It was refused.
+    /// Fails if the request fails.
     pub async fn batch(mut self, ttl: Duration) -> Outcome<Made<Token>> {
         let wish = CreateTokenRequest {
             policies: vec![MAKER.to_owned()],
@@ -128,7 +128,7 @@ impl Client {
 }
 
 fn token_of(answer: CreateTokenResponse) -> Outcome<Token> {
-    let auth = answer.auth.ok_or("an answer without a token")?;
+    let auth = answer.auth.ok_or("the response contains no token")?;
     Ok(Token {
         header: bearer(&auth.client_token)?,
         text: auth.client_token,
@@ -187,7 +187,7 @@ impl Calls for Client {
     }
 }
 
-/// Leases under one path.
+/// A creator of leases under one path.
 pub struct Leases {
     client: Client,
     owner: MetadataValue<Ascii>,
@@ -195,7 +195,7 @@ pub struct Leases {
 }
 
 impl Leases {
-    /// One for each client; the leases are a token's, or root's.
+    /// Returns one creator for each client. The leases belong to `owner`, or else to root.
     pub fn of(clients: Vec<Client>, owner: Option<&Token>, path: &str) -> Vec<Self> {
         let one = |client: Client| Self {
             owner: owner.map_or(&client.root, |owner| &owner.header).clone(),
@@ -205,15 +205,15 @@ impl Leases {
         clients.into_iter().map(one).collect()
     }
 
-    /// Ends all of them.
+    /// Revokes all leases under the path.
     ///
     /// # Errors
-    /// It was refused.
+    /// Fails if the request fails.
     pub async fn revoke_all(&mut self) -> Outcome<()> {
         let request = RevokePrefixRequest {
             prefix: self.path.clone(),
             force: false,
-            // For what was on them in another system.
+            // Do not wait for external credentials to be revoked.
             no_wait: true,
         };
         let call = with(request, &self.client.root);
@@ -249,7 +249,7 @@ impl Maker for Leases {
     }
 }
 
-/// Users of a database, each on a lease of one token.
+/// A creator of database users, whose leases belong to one token.
 pub struct Users {
     client: Client,
     owner: MetadataValue<Ascii>,
@@ -257,7 +257,7 @@ pub struct Users {
 }
 
 impl Users {
-    /// One for each client.
+    /// Returns one creator for each client.
     pub fn of(clients: Vec<Client>, owner: &Token, role: &'static str) -> Vec<Self> {
         let one = |client| Self {
             client,
@@ -280,7 +280,7 @@ impl Maker for Users {
         for _ in 0..TRIES_MAX {
             let made = self.client.secrets.read(with(call.clone(), &self.owner));
             answer = made.await.map(|made| made.into_inner().lease_id);
-            // One more than is counted does no harm.
+            // A retry may create an extra user, which is harmless.
             match &answer {
                 Err(status) if status.code() == Code::Unavailable => {}
                 _ => break,
@@ -289,7 +289,7 @@ impl Maker for Users {
         answer.map_err(failed)
     }
 
-    /// Its lease can't be renewed: it stays visible until its user is gone.
+    /// Tests by renewing, because a revoked lease can still be looked up until its user is dropped.
     async fn refuses(&mut self, id: &String) -> Outcome<bool> {
         let call = RenewLeaseRequest {
             lease_id: id.clone(),

@@ -1,5 +1,5 @@
-//! Tenure under load: a cluster of the real program, and clients that speak its protobuf API
-//! through plain gRPC channels (as any foreign client would).
+//! Tenure under load: a cluster of real server processes, and clients that use plain gRPC channels,
+//! as a third-party client would.
 
 mod client;
 
@@ -20,38 +20,38 @@ use crate::{
 
 const LOOKUP_SELF: &str = "/tenure.v1.TokenService/LookupSelf";
 
-/// What the nodes counted while something was measured.
+/// Server-side counts taken during a measurement.
 #[derive(Clone, Debug, Default)]
 pub struct Counted {
-    /// What one call wrote.
+    /// The average write volume of one request.
     pub written: Written,
-    /// Reads that each node answered itself.
+    /// Reads that each node served itself.
     pub answered: Vec<u64>,
 }
 
-/// A running cluster.
+/// A running Tenure cluster.
 pub struct Tenure {
-    /// Its processes.
+    /// The server processes.
     pub cluster: ServerCluster,
-    /// Its keys and root token.
+    /// The key shares and the root token.
     pub keys: Keys,
     tls: bool,
     pool: Pool<Client>,
 }
 
 impl Tenure {
-    /// Starts `nodes` nodes, unsealed and complete, with tokens to look up and renew.
+    /// Starts an unsealed cluster of `nodes` nodes, and creates the token pool.
     ///
     /// # Errors
-    /// What didn't work, for people.
+    /// Fails if the cluster does not start or a request fails.
     pub async fn start(dir: &Path, nodes: usize, tls: bool) -> Outcome<Self> {
         Self::start_with(dir, Self::options(nodes, tls)?).await
     }
 
-    /// How nodes are started that are to be measured.
+    /// Returns the server options for benchmarks.
     ///
     /// # Errors
-    /// There is no program.
+    /// Fails if the `tenure` executable is not found.
     pub fn options(nodes: usize, tls: bool) -> Outcome<ServerOptions> {
         Ok(ServerOptions {
             tls,
@@ -60,10 +60,10 @@ impl Tenure {
         })
     }
 
-    /// The same as [`start`](Self::start) with other options.
+    /// Like [`start`](Self::start), with custom options.
     ///
     /// # Errors
-    /// What didn't work, for people.
+    /// Fails if the cluster does not start or a request fails.
     pub async fn start_with(dir: &Path, options: ServerOptions) -> Outcome<Self> {
         let tls = options.tls;
         let cluster = ServerCluster::start(dir, &dir.join("logs"), options).await?;
@@ -81,10 +81,10 @@ impl Tenure {
         Ok(tenure)
     }
 
-    /// Index of the node that clients are to call.
+    /// Returns the index of the active node or of a standby.
     ///
     /// # Errors
-    /// No node is active, or there is no standby.
+    /// Fails if there is no such node.
     pub async fn node(&mut self, through: Through) -> Outcome<usize> {
         match through {
             Through::Active => self.cluster.wait_active().await,
@@ -92,10 +92,10 @@ impl Tenure {
         }
     }
 
-    /// Clients of one node.
+    /// Connects `clients` clients to one node.
     ///
     /// # Errors
-    /// No connection.
+    /// Fails if a connection cannot be established.
     pub async fn clients(&self, node: usize, clients: usize) -> Outcome<Vec<Client>> {
         let mut endpoint = Endpoint::from_shared(self.cluster.node(node)?.url())
             .map_err(|error| error.to_string())?
@@ -120,7 +120,7 @@ impl Tenure {
     /// Measures one operation.
     ///
     /// # Errors
-    /// Nothing could be measured.
+    /// Fails if no request completed, or a read was served by another node.
     pub async fn measure(
         &mut self,
         operation: Operation,
@@ -143,7 +143,7 @@ impl Tenure {
         let mut counted = Counted::default();
         if operation.reads() {
             counted.answered = metrics::answered(&before, &after, LOOKUP_SELF);
-            // A standby that quietly asks the active node would pass for one that reads itself.
+            // Otherwise a standby that forwards reads would appear to serve them itself.
             let mut others = (0..).zip(&counted.answered).filter(|(at, _)| *at != node);
             if others.any(|(_, answered)| *answered > 0)
                 || counted
@@ -152,7 +152,7 @@ impl Tenure {
                     .is_none_or(|answered| *answered == 0)
             {
                 return Err(format!(
-                    "node {node} was asked, and these were answered by each: {:?}",
+                    "reads were sent to node {node}, but the counts served by each node are {:?}",
                     counted.answered
                 ));
             }
@@ -162,10 +162,10 @@ impl Tenure {
         Ok((sample, counted))
     }
 
-    /// The metrics of all nodes.
+    /// Returns the metrics of all nodes.
     ///
     /// # Errors
-    /// One doesn't answer.
+    /// Fails if a node does not respond.
     pub async fn scrape(&self) -> Outcome<Vec<metrics::Values>> {
         let mut all = Vec::new();
         for node in &self.cluster.nodes {
@@ -221,12 +221,12 @@ impl System for Tenure {
 /// Opens the channels that `clients` clients share.
 ///
 /// # Errors
-/// No connection.
+/// Fails if a connection cannot be established.
 pub async fn connect(endpoint: &Endpoint, clients: usize) -> Outcome<Vec<Channel>> {
     let mut channels = Vec::new();
     for _ in 0..clients.clamp(1, CHANNELS_MAX) {
         let channel = endpoint.connect().await;
-        channels.push(channel.map_err(|error| format!("connect: {error}"))?);
+        channels.push(channel.map_err(|error| format!("failed to connect: {error}"))?);
     }
     Ok(channels)
 }

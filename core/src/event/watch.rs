@@ -97,7 +97,9 @@ impl Watched {
         let (token, foreign) = match &action.accessor {
             Some(accessor) if !is_own(accessor) => {
                 if !permit.has_sudo() {
-                    return Err(TokenError::from(Denied::NoSudo("watch another token's leases")).into());
+                    return Err(
+                        TokenError::from(Denied::NoSudo("watch another token's leases")).into(),
+                    );
                 }
                 let target = Target::Accessor(accessor.clone());
                 let entry = token::lookup_target(permit, &target)?;

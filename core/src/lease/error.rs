@@ -50,9 +50,7 @@ pub enum LeasePrecondition {
     #[error("this lease represents a token; renew the token instead")]
     OfToken,
     /// More leases match than one transaction can revoke.
-    #[error(
-        "more than {LEASES_REVOKED_AT_ONCE_MAX} leases match the prefix; use a longer prefix"
-    )]
+    #[error("more than {LEASES_REVOKED_AT_ONCE_MAX} leases match the prefix; use a longer prefix")]
     TooMany,
 }
 

@@ -120,7 +120,10 @@ pub(super) fn lend(
     let key = barrier.name_chain(record.id.segments());
     note_prefixes(context, &key);
     if view.get::<Leases>(&key)?.is_some() {
-        return Err(LeaseError::argument("path", "the generated lease ID is already in use; retry the request"));
+        return Err(LeaseError::argument(
+            "path",
+            "the generated lease ID is already in use; retry the request",
+        ));
     }
     let mut txn = Txn::default();
     quota::admit_lease(view, &mut txn, &key)?;

@@ -209,9 +209,10 @@ fn prefix_of(
         permit.context.view.barrier().name_chain(prefix.segments())
     });
     match after {
-        Some(after) if !after.starts_with(&prefix) => {
-            Err(LeaseError::argument("page_token", "does not belong to a listing of this prefix"))
-        }
+        Some(after) if !after.starts_with(&prefix) => Err(LeaseError::argument(
+            "page_token",
+            "does not belong to a listing of this prefix",
+        )),
         _ => Ok(prefix),
     }
 }

@@ -134,7 +134,9 @@ pub fn create(
     check_assignable(&policies)?;
     let (kind, mut warnings) = kind(&request, role);
     if request.no_parent && !no_parent {
-        warnings.push("no_parent was ignored: the role determines whether its tokens are orphans".to_owned());
+        warnings.push(
+            "no_parent was ignored: the role determines whether its tokens are orphans".to_owned(),
+        );
     }
     if kind == TokenType::Batch {
         check_batch(&request, &policies, uses_left, role)?;
@@ -348,7 +350,10 @@ pub(crate) fn plan(
     let hash = barrier.token_hash(&id);
     // The ID of a revoked or expired token stays taken until its record is cleaned up.
     if view.get::<Tokens>(&hash)?.is_some() {
-        return Err(TokenError::argument("id", "a token with this ID already exists"));
+        return Err(TokenError::argument(
+            "id",
+            "a token with this ID already exists",
+        ));
     }
     let mut txn = Txn::default();
     quota::admit_token(view, &mut txn, &record.path)?;

@@ -81,7 +81,7 @@ impl Denial {
     pub fn because(&self) -> String {
         match (self.refusal, &self.parameter) {
             (Refusal::Parameters, Some(parameter)) => format!("{}: {parameter}", self.rule),
-            (Refusal::Wrapping, _) => format!("{}, which requires response wrapping", self.rule),
+            (Refusal::Wrapping, _) => format!("{}, but requires response wrapping", self.rule),
             _ => self.rule.to_string(),
         }
     }

@@ -104,8 +104,10 @@ pub enum Precondition {
     #[error("batch tokens cannot be renewed: their TTL is fixed at creation")]
     BatchRenewal,
     /// A batch token has no stored record to delete.
-    #[error("batch tokens cannot be revoked directly: they are valid until they expire or their \
-         parent is revoked")]
+    #[error(
+        "batch tokens cannot be revoked directly: they are valid until they expire or their \
+         parent is revoked"
+    )]
     BatchRevocation,
     /// The requested role does not exist, or the token's role has been deleted.
     #[error("the token's role does not exist")]

@@ -111,7 +111,10 @@ pub fn login(
     let kind = kind_of(terms.token_type, mount.token_type);
     let is_service = kind == TokenType::Service;
     if terms.num_uses.is_some() && !is_service {
-        return Err(TokenError::argument("num_uses", "batch tokens cannot have a use limit"));
+        return Err(TokenError::argument(
+            "num_uses",
+            "batch tokens cannot have a use limit",
+        ));
     }
     let policies = policies(&terms)?;
     let asked = RequestedTtls {

@@ -40,10 +40,14 @@ pub(super) fn policies(
     for name in &wanted {
         let added = with_default && *name == default;
         if bounded && !asked.is_empty() && !added && !allowed(role, name) {
-            return Err(wrong(format!("policy \"{name}\" is not in the role's allowed policies")));
+            return Err(wrong(format!(
+                "policy \"{name}\" is not in the role's allowed policies"
+            )));
         }
         if disallowed(role, name) {
-            return Err(wrong(format!("policy \"{name}\" is disallowed by the role")));
+            return Err(wrong(format!(
+                "policy \"{name}\" is disallowed by the role"
+            )));
         }
     }
     let set = PolicySet::new(wanted).map_err(|error| wrong(error.to_string()))?;

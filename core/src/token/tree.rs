@@ -95,7 +95,10 @@ pub fn tree(
     let mut place = match after {
         None => Some(Place(vec![top])),
         Some(after) if after.0.first() != Some(&top) => {
-            return Err(TokenError::argument("page_token", "does not belong to a listing of this token tree"));
+            return Err(TokenError::argument(
+                "page_token",
+                "does not belong to a listing of this token tree",
+            ));
         }
         Some(after) => {
             let skip = look(context, &after)?.is_none();

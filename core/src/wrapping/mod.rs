@@ -92,7 +92,8 @@ pub fn wrap(
 ) -> Result<Plan<Wrapped>, Refusal> {
     let bytes = RESPONSE.len() + response.expose().len();
     if bytes > CUBBYHOLE_BYTES_MAX {
-        let message = format!("the response is too large to wrap: the limit is {CUBBYHOLE_BYTES_MAX} bytes");
+        let message =
+            format!("the response is too large to wrap: the limit is {CUBBYHOLE_BYTES_MAX} bytes");
         return Err(Refusal::new(ErrorKind::InvalidArgument, "TOO_LARGE", "").saying(message));
     }
     // Cap the TTL, or even an unprivileged caller could store data here for centuries.

@@ -60,7 +60,9 @@ pub(super) fn kind(
     let asked = request.token_type;
     let kind = kind_of(asked, role.map(|role| role.token_type).unwrap_or_default());
     let other = asked.is_some_and(|asked| asked != kind);
-    let warning = other.then(|| "the requested type was ignored: the role determines the type of its tokens".to_owned());
+    let warning = other.then(|| {
+        "the requested type was ignored: the role determines the type of its tokens".to_owned()
+    });
     (kind, warning.into_iter().collect())
 }
 

@@ -447,7 +447,11 @@ impl Model {
         };
         let before = self.world.counts();
         let made = self.world.create_at(&caller, path, request);
-        assert_eq!(self.world.counts(), before, "creating a batch token wrote rows");
+        assert_eq!(
+            self.world.counts(),
+            before,
+            "creating a batch token wrote rows"
+        );
         if parent.is_some_and(|node| !self.usable(node)) {
             return assert_eq!(reason(made), "INVALID_TOKEN");
         }

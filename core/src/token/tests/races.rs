@@ -194,7 +194,10 @@ fn a_token_made_anew_outlives_the_clean_up_of_the_old_one() {
     world.wait("2h");
     while world.expire(64) {}
     let again = world.create(&root, ask(chosen(), of("1h")));
-    assert!(again.is_err(), "the old token's record must keep its ID taken");
+    assert!(
+        again.is_err(),
+        "the old token's record must keep its ID taken"
+    );
     world.clean_up(&world.barrier.token_hash(&old));
     world.create(&root, ask(chosen(), of("1h"))).unwrap();
     while let Progress::More(next) = step(&mut world, cursor) {

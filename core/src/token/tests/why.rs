@@ -35,7 +35,7 @@ fn a_denial_names_path_capability_and_for_who_may_know_the_rule() {
     );
     assert_eq!(
         denial.because(),
-        r#"path "auth/token/*" of the policy blind decides, and grants read"#
+        r#"the deciding rule, path "auth/token/*" in policy blind, grants read"#
     );
     assert!(denial.accessor.is_some() && !denial.shows_rule);
 
@@ -45,10 +45,7 @@ fn a_denial_names_path_capability_and_for_who_may_know_the_rule() {
     world.write_policy("seeing", text);
     let token = world.child(&root, "seeing");
     let told = denied(&world, &token, TtlRequest::Default).to_string();
-    assert!(
-        told.ends_with("of the policy seeing decides, and grants read)"),
-        "{told}"
-    );
+    assert!(told.ends_with("in policy seeing, grants read)"), "{told}");
 }
 
 #[test]
@@ -60,11 +57,11 @@ fn a_denial_names_the_parameter_that_the_rule_names_and_no_other() {
         (r#"required_parameters = ["why"]"#, "why is required"),
         (
             r#"denied_parameters = { "increment" = [] }"#,
-            "this value of increment isn't allowed",
+            "this value of increment is not allowed",
         ),
         (
             r#"allowed_parameters = { "increment" = [] }"#,
-            "a parameter isn't among those that are allowed",
+            "a parameter is not in allowed_parameters",
         ),
     ] {
         let text = format!(r#"path "a" {{ capabilities = ["update"] {rule} }}"#);
