@@ -1,9 +1,9 @@
-//! What was compiled or decoded before, found again by the revisions of the rows that it was made from, so
-//! that it can't be older than they are. It saves work and decides nothing.
+//! Caches of decoded rows and compiled policies. Each entry is checked against the revisions of its
+//! source rows, so a lookup never returns stale data. Caching affects only performance.
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the cache is shared by the threads of the layer above, and decides nothing"
+    reason = "the cache is shared between the server's threads and does not affect results"
 )]
 
 use std::{
@@ -18,31 +18,33 @@ use crate::{
     types::limits::ROWS_KEPT_MAX,
 };
 
-/// All that is kept for calls. It holds policies in clear: it goes when the node is sealed, and with the
-/// state that a restore replaces, whose revisions another history may have, too.
+/// The caches shared by all requests on a node.
+///
+/// They hold plaintext policies, so they are dropped when the node seals. They are also dropped on
+/// restore, because the restored state may use the same revisions for different data.
 #[derive(Debug, Default)]
 pub struct Cache {
     /// Compiled policies.
     pub acls: AclCache,
     /// The mount table.
     pub mounts: RowCache<Mounts>,
-    /// Entities whose tokens were used lately.
+    /// Entities whose tokens were used recently.
     pub entities: RowCache<Entities>,
-    /// Headers that audit records show.
+    /// Request headers to include in audit records.
     pub audited_headers: RowCache<AuditedHeaders>,
 }
 
-/// Decoded rows of a table, each with the revision that wrote it.
+/// Decoded rows by key, each with its modification revision.
 type Rows<T> = BTreeMap<<T as Table>::Key, (u64, Arc<<T as Table>::Value>)>;
 
-/// Decoded rows of a table.
+/// A bounded cache of one table's decoded rows.
 pub struct RowCache<T: Table<Key: Ord>>(Mutex<Rows<T>>);
 
 impl<T: Table<Key: Ord>> RowCache<T> {
-    /// The row as the view has it, if there is one. The view counts it as read.
+    /// Returns the row for `key` as of `view`, and adds the key to the view's read set.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if storage cannot be read.
     pub fn row(&self, view: &View<'_>, key: &T::Key) -> Result<Option<Arc<T::Value>>, ReadError> {
         let Some(revision) = view.mod_revision::<T>(key)? else {
             return Ok(None);
@@ -68,10 +70,10 @@ impl<T: Table<Key: Ord>> RowCache<T> {
 }
 
 impl<T: Table<Key = ()>> RowCache<T> {
-    /// The same of a table that has only one.
+    /// Returns the only row of a single-row table. See [`Self::row`].
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if storage cannot be read.
     pub fn of(&self, view: &View<'_>) -> Result<Option<Arc<T::Value>>, ReadError> {
         self.row(view, &())
     }
@@ -123,7 +125,7 @@ mod tests {
         assert!(*first == tuning(1) && Arc::ptr_eq(&first, &of(&store).unwrap()));
         write(&mut store, 2);
         assert_eq!(*of(&store).unwrap(), tuning(2));
-        // A call that began before the change sees what was.
+        // A view from before the change still sees the old value.
         assert_eq!(*of(&before).unwrap(), tuning(1));
     }
 }

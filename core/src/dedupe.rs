@@ -1,6 +1,7 @@
-//! Request ids: a retried request acts once. The answer is recorded by the transaction of
-//! the request itself, so that either both exist or neither. It never decides what may be
-//! retried.
+//! Request deduplication: a request that is retried with the same request ID takes effect once.
+//!
+//! The idempotency record is written in the request's own transaction, so both commit or neither
+//! does. This module does not decide which requests may be retried.
 
 use crate::{
     barrier::{BarrierError, RequestHash, TokenHash},
@@ -12,25 +13,25 @@ use crate::{
     },
 };
 
-/// Why a request id was refused.
+/// An error from checking a request ID.
 #[derive(Debug, thiserror::Error)]
 pub enum DedupeError {
-    /// Not usable as an id.
-    #[error("a request id has 1 to {REQUEST_ID_BYTES_MAX} printable ASCII characters")]
+    /// The ID is empty, too long or contains invalid characters.
+    #[error("request ID must be 1 to {REQUEST_ID_BYTES_MAX} printable ASCII characters")]
     Malformed,
-    /// The id was used for another request.
-    #[error("the request id was used for another request")]
+    /// The ID was already used with a different method or body.
+    #[error("request ID was already used for a different request")]
     Reused,
-    /// Its answer waits for another system.
-    #[error("the request with this id is being carried out")]
+    /// An earlier attempt is still waiting for an external call.
+    #[error("a request with this ID is still in progress")]
     Pending,
-    /// The state can't be read.
+    /// Storage could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
 }
 
 impl DedupeError {
-    /// A stable code for programs.
+    /// Returns the stable, machine-readable error reason.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Malformed => "INVALID_REQUEST_ID",
@@ -41,16 +42,16 @@ impl DedupeError {
     }
 }
 
-/// The answer that a request got, as the server encoded it.
+/// The saved response to a request, as encoded by the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedAnswer {
-    /// Its bytes.
+    /// The encoded response.
     pub bytes: Secret<Vec<u8>>,
-    /// Whether it waits behind a token, and these bytes tell where.
+    /// Whether the response was wrapped. If so, `bytes` holds the wrapping information.
     pub wrapped: bool,
 }
 
-/// A request id, bound to its caller, method and body.
+/// A request ID bound to its caller, method and body.
 #[derive(Clone)]
 pub struct RequestKey {
     hash: RequestHash,
@@ -58,7 +59,7 @@ pub struct RequestKey {
 }
 
 impl RequestKey {
-    /// Checks the id and binds it.
+    /// Validates `request_id` and binds it to the caller, method and body.
     pub fn new(
         view: &View<'_>,
         caller: &TokenHash,
@@ -78,8 +79,10 @@ impl RequestKey {
         })
     }
 
-    /// The answer that this request got before, if it did. Its absence counts as read, so
-    /// that of two at once one is sent back and then finds the other's answer.
+    /// Returns the saved response to this request, if there is one.
+    ///
+    /// A missing record also enters the read set. Of two concurrent attempts, one therefore
+    /// conflicts, is planned again, and finds the other's response.
     pub fn answer(
         &self,
         view: &View<'_>,
@@ -101,7 +104,7 @@ impl RequestKey {
         }
     }
 
-    /// Adds the answer to the transaction of the request.
+    /// Adds the idempotency record for this request to `txn`.
     pub fn record(
         &self,
         view: &View<'_>,
@@ -136,23 +139,25 @@ impl RequestKey {
     }
 }
 
-/// A request that is carried out in another system after its transaction: its answer is kept once that is done.
+/// A request that makes an external call after its transaction commits. Its response is saved when
+/// that call completes.
 #[derive(Clone)]
 pub struct PendingRequest {
     key: RequestKey,
-    /// What its caller gets, unless that is completed there.
+    /// The response to return, unless the external result completes it.
     pub answer: RecordedAnswer,
-    /// So long a repetition waits for it; then the next attempt may begin.
+    /// Until this time, retries fail with [`DedupeError::Pending`]. Afterwards a new attempt may
+    /// start.
     until: UnixMillis,
 }
 
 impl PendingRequest {
-    /// One that takes until then at most.
+    /// Creates a pending request that must finish before `until`.
     pub fn new(key: RequestKey, answer: RecordedAnswer, until: UnixMillis) -> Self {
         Self { key, answer, until }
     }
 
-    /// Notes in the transaction that begins the request that it is being carried out.
+    /// Marks the request as in progress, in its first transaction.
     pub fn begin(
         &self,
         view: &View<'_>,
@@ -169,7 +174,7 @@ impl PendingRequest {
         self.key.write(view, txn, &row, random)
     }
 
-    /// It is done: a repetition gets this answer.
+    /// Marks the request as complete and saves the response for retries.
     pub fn finish(
         &self,
         view: &View<'_>,
@@ -181,8 +186,10 @@ impl PendingRequest {
         self.key.record(view, txn, answer, now, random)
     }
 
-    /// It came to nothing: a repetition begins anew. Where one has begun already, because this attempt took too long,
-    /// that one is left alone, or a third one would act beside it.
+    /// Deletes the in-progress marker after a failure, so that a retry starts over.
+    ///
+    /// If this attempt timed out and a newer one has started, the newer marker is left in place.
+    /// Deleting it would let a third attempt run concurrently with the second.
     pub fn forget(&self, view: &View<'_>, txn: &mut Txn) -> Result<(), ReadError> {
         let row = view.get::<Dedupes>(&self.key.hash)?;
         if row.is_some_and(|row| row.value.pending && row.value.expires == self.until) {
@@ -286,7 +293,7 @@ mod tests {
             fixture.ask(1, "id", b"other", NOW),
             Err(DedupeError::Reused)
         ));
-        // Another caller's ids are other ids.
+        // Request IDs are scoped to their caller.
         assert_eq!(fixture.ask(2, "id", b"body", NOW).unwrap(), None);
     }
 
@@ -297,7 +304,7 @@ mod tests {
         let ask = |fixture: &Fixture, now| fixture.ask(1, "id", b"body", now);
         let first = fixture.begin(until);
         assert!(matches!(ask(&fixture, NOW), Err(DedupeError::Pending)));
-        // Nobody carries it out any more.
+        // The attempt has timed out.
         assert_eq!(ask(&fixture, until).unwrap(), None);
         fixture.forget(&first);
         assert_eq!(ask(&fixture, NOW).unwrap(), None);
@@ -314,7 +321,7 @@ mod tests {
         assert!(matches!(ask(&fixture), Err(DedupeError::Pending)));
         fixture.forget(&second);
         assert_eq!(ask(&fixture).unwrap(), None);
-        // Nor what the second one came to.
+        // The second attempt's saved response is not deleted either.
         fixture.record(1, "id", b"body", b"answer");
         fixture.forget(&first);
         assert_eq!(ask(&fixture).unwrap(), Some(b"answer".to_vec()));

@@ -1,5 +1,5 @@
-//! Times as Go writes them: by an example, such as `2006-01-02T15:04:05Z07:00`. They are in UTC. Templates of
-//! names and those of the agent show times so.
+//! Formats UTC times with Go layout strings, such as `2006-01-02T15:04:05Z07:00`. Used by username
+//! templates and agent templates.
 
 use crate::types::UnixMillis;
 
@@ -28,10 +28,10 @@ const DAYS: [&str; 7] = [
 ];
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// A part of an example, and what it stands for.
+/// A layout element and the function that formats it.
 type Part = (&'static str, fn(&Time) -> String);
 
-/// What an example can hold. Where several fit, the first one does.
+/// The supported layout elements. The first match wins.
 const PARTS: [Part; 41] = [
     ("January", |time| time.month_name().to_owned()),
     ("Jan", |time| short(time.month_name())),
@@ -76,7 +76,7 @@ const PARTS: [Part; 41] = [
     (".999", |time| time.fraction()),
 ];
 
-/// A time in UTC, taken apart.
+/// A UTC time split into calendar fields.
 struct Time {
     year: u64,
     month: u64,
@@ -89,7 +89,7 @@ struct Time {
     millis: u64,
 }
 
-/// The time as the example is written.
+/// Formats `at` according to the Go layout string `layout`.
 pub fn format(at: UnixMillis, example: &str) -> String {
     let (time, mut text, mut rest) = (Time::of(at), String::new(), example);
     while let Some(first) = rest.chars().next() {
@@ -107,7 +107,7 @@ fn is_part(part: &str, text: &str) -> bool {
         return false;
     };
     match part {
-        // "Janet" is a name, and "_2006" a line before a year.
+        // As in Go, "Janet" is literal text, and "_2006" is an underscore followed by the year.
         "Jan" | "Mon" => !behind.starts_with(|next: char| next.is_ascii_lowercase()),
         "_2" => !behind.starts_with("006"),
         part if part.starts_with('.') => !behind.starts_with(|next: char| next.is_ascii_digit()),
@@ -170,7 +170,7 @@ impl Time {
         }
     }
 
-    /// Without zeros at its end.
+    /// Returns the fractional seconds without trailing zeros.
     fn fraction(&self) -> String {
         let text = format!(".{:03}", self.millis);
         text.trim_end_matches('0').trim_end_matches('.').to_owned()
@@ -197,7 +197,7 @@ fn days_of_month(year: u64, month: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// The right column is what Go writes.
+    /// The expected values are Go's output.
     #[test]
     fn times_are_written_as_go_does() {
         let noon = 1_709_210_096_120; // Thursday, 29 February 2024, 12:34:56.12

@@ -1,9 +1,8 @@
-//! The domain, pure: tokens, leases, policies, the barrier, typed tables over opaque keys.
+//! Pure domain logic: tokens, leases, policies, the barrier, and typed tables over opaque keys.
 //!
-//! It never touches a file, a clock, a socket or the system's randomness: time
-//! ([`types::UnixMillis`]), random bytes ([`random::Random`]) and storage
-//! ([`state::Store`]) come in as arguments. So every rule here can be simulated and
-//! replayed.
+//! This crate never accesses a file, clock, socket or system random source. Time
+//! ([`types::UnixMillis`]), randomness ([`random::Random`]) and storage ([`state::Store`]) are
+//! passed in as arguments, so every rule can be simulated and replayed.
 
 #![forbid(unsafe_code)]
 

@@ -1,29 +1,31 @@
-//! Randomness comes in through one small trait; core never draws its own.
+//! The random source that callers inject, and unbiased sampling helpers.
 
 use zeroize::Zeroizing;
 
 /// A source of cryptographically secure random bytes.
 pub trait Random {
-    /// Fills `bytes`. A source that can't must not return (the process can't go on).
+    /// Fills `bytes` with random data. An implementation that fails must not return, because the
+    /// process cannot continue safely.
     fn fill(&mut self, bytes: &mut [u8]);
 }
 
-/// The characters of token ids and accessors.
+/// The alphabet of token IDs and accessors.
 const BASE62: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/// `N` random bytes.
+/// Returns `N` random bytes.
 pub fn array<const N: usize>(random: &mut dyn Random) -> [u8; N] {
     let mut bytes = [0; N];
     random.fill(&mut bytes);
     bytes
 }
 
-/// A uniform number below `bound`, without the bias of a remainder. `bound` of 0 gives 0.
+/// Returns a uniformly distributed number below `bound`, or 0 if `bound` is 0.
 pub fn below(random: &mut dyn Random, bound: u8) -> u8 {
     if bound == 0 {
         return 0;
     }
-    // The largest multiple of `bound` that fits: what lies above is drawn again.
+    // Rejection sampling avoids modulo bias: discard bytes at or above the largest multiple of
+    // `bound`.
     let limit = 256 / u16::from(bound) * u16::from(bound);
     loop {
         let [byte] = array(random);
@@ -33,13 +35,13 @@ pub fn below(random: &mut dyn Random, bound: u8) -> u8 {
     }
 }
 
-/// Bytes that are drawn at once for characters: enough for most ids, since each draw has its price.
+/// Random bytes requested per call to the source. Each call is costly, and this covers most IDs.
 const DRAWN_BYTES: usize = 32;
 
 /// Appends `count` uniform base62 characters to `text`.
 pub fn push_base62(random: &mut dyn Random, count: usize, text: &mut String) {
-    // The largest multiple of the alphabet that fits into a byte: what lies above would favour
-    // its first characters.
+    // Discard bytes at or above the largest multiple of the alphabet size. They would bias the
+    // result towards the first characters.
     let limit = 256 / BASE62.len() * BASE62.len();
     let end = text.len() + count;
     while text.len() < end {
@@ -92,7 +94,7 @@ mod tests {
         push_base62(&mut random, 62_000 - text.len(), &mut text);
         for character in BASE62 {
             let count = text.bytes().filter(|b| b == character).count();
-            // As above.
+            // 1000 expected each; 5 standard deviations are about 160.
             assert!((840..1160).contains(&count), "{count}");
         }
     }

@@ -1,5 +1,5 @@
-//! Why a call was refused, in the one form that every protocol tells it in. No text here holds a secret
-//! or a name that the caller didn't send.
+//! The protocol-independent error for a rejected request. Its message never contains a secret, or a
+//! name that the caller did not send.
 
 use std::{borrow::Cow, error::Error, fmt, sync::Arc};
 
@@ -8,23 +8,23 @@ use crate::{
     state::ReadError, token::ErrorKind, token::TokenError,
 };
 
-/// A refusal. It changes nothing.
+/// The error for a rejected request. A rejected request changes nothing.
 #[derive(Clone, Debug)]
 pub struct Refusal {
-    /// Its class, which adapters turn into a status.
+    /// The error class, which API adapters map to a status code.
     pub kind: ErrorKind,
-    /// A stable code for programs, `UPPER_SNAKE`.
+    /// A stable, machine-readable code in `UPPER_SNAKE` case.
     pub reason: &'static str,
-    /// For people.
+    /// The human-readable message.
     pub message: Cow<'static, str>,
-    /// Why, where the caller isn't told: the log is.
+    /// A detail that is logged but not returned to the caller.
     pub cause: Option<&'static str>,
-    /// What lies behind it, for the log.
+    /// The underlying error, for logging.
     source: Option<Arc<dyn Error + Send + Sync>>,
 }
 
 impl Refusal {
-    /// A refusal with a fixed text.
+    /// Creates an error with a static message.
     pub const fn new(kind: ErrorKind, reason: &'static str, message: &'static str) -> Self {
         Self {
             kind,
@@ -35,7 +35,7 @@ impl Refusal {
         }
     }
 
-    /// The same with another text.
+    /// Replaces the message.
     pub fn saying(self, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             message: message.into(),
@@ -43,18 +43,19 @@ impl Refusal {
         }
     }
 
-    /// The same with a reason that the log alone is told.
+    /// Sets a cause that is logged but not returned to the caller.
     pub const fn because(mut self, cause: &'static str) -> Self {
         self.cause = Some(cause);
         self
     }
 
-    /// The request is wrong. The message must not repeat what it holds.
+    /// Creates an `INVALID_ARGUMENT` error. `message` must not echo values from the request.
     pub fn invalid(message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(ErrorKind::InvalidArgument, "INVALID_ARGUMENT", "").saying(message)
     }
 
-    /// A field of the request is wrong. `problem` must not repeat its value.
+    /// Creates an `INVALID_ARGUMENT` error for one field. `problem` must not echo the field's
+    /// value.
     pub fn argument(field: &str, problem: impl fmt::Display) -> Self {
         Self::invalid(format!("{field}: {problem}"))
     }

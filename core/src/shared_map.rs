@@ -1,10 +1,10 @@
-//! An ordered map whose clones share all that they have in common: a change copies one path of
-//! the tree, so that readers keep whole, immutable versions and a writer pays for what it changes,
-//! not for what there is. It holds whatever it is given, and knows none of it.
+//! A persistent ordered map. Clones share structure, and an update copies only one path of the
+//! tree. Readers thus hold complete, immutable versions, while the cost of a write depends on the
+//! change and not on the map's size.
 //!
-//! It is a treap: a search tree by keys and a heap by ranks, which come from the keys' hashes. The
-//! keys here are keyed hashes, so nobody chooses their ranks; the tree is as deep as a random one,
-//! some 2.5 times the logarithm.
+//! The map is a treap: a search tree by key and a heap by rank, where a rank is the hash of the
+//! key. In Tenure the keys are keyed hashes, so an attacker cannot choose ranks. The depth is that
+//! of a random tree, about 2.5 times the logarithm of the size.
 
 use std::{
     fmt,
@@ -24,7 +24,7 @@ struct Node<K, V> {
     right: Tree<K, V>,
 }
 
-/// The map. A clone costs nothing.
+/// A persistent ordered map. Cloning is O(1).
 pub struct SharedMap<K, V> {
     root: Tree<K, V>,
     len: usize,
@@ -52,17 +52,17 @@ fn rank_of(key: &impl Hash) -> u64 {
 }
 
 impl<K: Ord + Hash + Clone, V: Clone> SharedMap<K, V> {
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is none.
+    /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.root.is_none()
     }
 
-    /// The value of a key.
+    /// Returns the value for `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
         let mut tree = &self.root;
         while let Some(node) = tree {
@@ -75,17 +75,18 @@ impl<K: Ord + Hash + Clone, V: Clone> SharedMap<K, V> {
         None
     }
 
-    /// The first entry.
+    /// Returns the entry with the smallest key.
     pub fn first(&self) -> Option<(&K, &V)> {
         self.first_where(|_| true)
     }
 
-    /// The first entry behind a key, which needn't be there.
+    /// Returns the first entry after `key`, which need not be in the map.
     pub fn after(&self, key: &K) -> Option<(&K, &V)> {
         self.first_where(|other| other > key)
     }
 
-    /// The first entry whose key is `late`, which holds for all behind one for which it holds.
+    /// Returns the first entry whose key satisfies `predicate`. The predicate must be monotonic:
+    /// once true, it is true for all larger keys.
     fn first_where(&self, late: impl Fn(&K) -> bool) -> Option<(&K, &V)> {
         let (mut tree, mut found) = (&self.root, None);
         while let Some(node) = tree {
@@ -99,12 +100,12 @@ impl<K: Ord + Hash + Clone, V: Clone> SharedMap<K, V> {
         found
     }
 
-    /// All entries, in order.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         successors(self.first(), |(key, _)| self.after(key))
     }
 
-    /// Puts a value in place, and gives back the one that was there.
+    /// Inserts a value and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let rank = rank_of(&key);
         let before = insert(&mut self.root, rank, key, value);
@@ -112,17 +113,17 @@ impl<K: Ord + Hash + Clone, V: Clone> SharedMap<K, V> {
         before
     }
 
-    /// Takes a value away.
+    /// Removes `key` and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        // Nothing is copied for what isn't there.
+        // Check first, to avoid copying a path when the key is absent.
         let value = self.get(key)?.clone();
         remove(&mut self.root, key);
         self.len -= 1;
         Some(value)
     }
 
-    /// Takes all entries away that are neither `before` nor `behind`. Each holds for all entries
-    /// on its side of one for which it holds.
+    /// Removes every entry whose key satisfies neither `is_before` nor `is_after`. `is_before` must
+    /// hold for a prefix of the key order, and `is_after` for a suffix.
     pub fn remove_between(&mut self, before: impl Fn(&K) -> bool, behind: impl Fn(&K) -> bool) {
         let (left, rest) = split(self.root.take(), &before);
         let (middle, right) = split(rest, &|key| !behind(key));
@@ -143,7 +144,7 @@ fn insert<K: Ord + Clone, V: Clone>(
     value: V,
 ) -> Option<V> {
     match tree {
-        // A key has one rank: where a lower one stands, the key doesn't lie below.
+        // A key always has the same rank, so it cannot be in a subtree whose root ranks lower.
         Some(node) if (node.rank, &node.key) >= (rank, &key) => {
             let node = Arc::make_mut(node);
             match key.cmp(&node.key) {
@@ -185,7 +186,8 @@ fn remove<K: Ord + Clone, V: Clone>(tree: &mut Tree<K, V>, key: &K) {
     );
 }
 
-/// What is `early` (as all before it is), and the rest.
+/// Splits the tree into the keys that satisfy `goes_left` and the rest. `goes_left` must hold for a
+/// prefix of the key order.
 fn split<K: Clone, V: Clone>(
     tree: Tree<K, V>,
     early: &impl Fn(&K) -> bool,
@@ -205,7 +207,7 @@ fn split<K: Clone, V: Clone>(
     }
 }
 
-/// One tree of two, of which the first lies before the second.
+/// Joins two trees. Every key in `left` must be smaller than every key in `right`.
 fn join<K: Ord + Clone, V: Clone>(left: Tree<K, V>, right: Tree<K, V>) -> Tree<K, V> {
     match (left, right) {
         (None, tree) | (tree, None) => tree,
@@ -274,7 +276,7 @@ mod tests {
     }
 
     proptest! {
-        /// It does what an ordinary map does, and what was kept of it before never changes.
+        /// The map behaves like a `BTreeMap`, and later updates never change a clone.
         #[test]
         fn it_is_a_map_and_clones_stand_still(steps in steps()) {
             let (mut map, mut model) = (SharedMap::default(), BTreeMap::new());
@@ -299,7 +301,7 @@ mod tests {
         }
     }
 
-    /// A change of a large map that somebody holds copies few of its entries.
+    /// Updating a large, shared map copies only a few nodes.
     #[test]
     fn a_change_copies_one_path() {
         let mut map: SharedMap<u64, u64> = SharedMap::default();

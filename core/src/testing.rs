@@ -1,5 +1,5 @@
-//! Stand-ins for tests and simulations: repeatable randomness and a store in memory.
-//! Never part of a production build.
+//! Test doubles for tests and simulations: a deterministic random source and an in-memory store.
+//! Not included in production builds.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ use crate::{
     state::{Op, Store, StoreError, Stored},
 };
 
-/// Repeatable bytes (SplitMix64). Not secure: for tests alone.
+/// A deterministic random source (SplitMix64). It is not secure; use it only in tests.
 pub struct TestRandom(u64);
 
 impl TestRandom {
-    /// A stream that depends on `seed` alone.
+    /// Creates a stream determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number of the stream.
+    /// Returns the next number in the stream.
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -39,12 +39,12 @@ impl Random for TestRandom {
     }
 }
 
-/// How often a property is tried: `usual` times, or as `PROPTEST_CASES` says, for the full
-/// figures.
+/// Returns a proptest configuration that runs `default_cases` cases, unless `PROPTEST_CASES`
+/// overrides it for a full run.
 #[cfg(test)]
 #[expect(
     clippy::disallowed_methods,
-    reason = "tests alone take their size from outside"
+    reason = "only tests read the environment, to get their case count"
 )]
 pub(crate) fn cases(usual: u32) -> proptest::test_runner::Config {
     let asked = std::env::var("PROPTEST_CASES").ok();
@@ -55,8 +55,8 @@ pub(crate) fn cases(usual: u32) -> proptest::test_runner::Config {
     }
 }
 
-/// What one committed operation changed, as apply reports it: enough to maintain what is
-/// kept in memory from keys alone.
+/// The effect of one committed operation, as apply reports it. The keys are enough to maintain
+/// in-memory indexes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// A record was written.
@@ -67,7 +67,7 @@ pub enum Change {
     DeleteRange(Bytes, Bytes),
 }
 
-/// A replicated store in miniature: ordered keys, a revision for each transaction.
+/// An in-memory model of the replicated store, with ordered keys and one revision per transaction.
 #[derive(Clone, Default)]
 pub struct MemoryStore {
     records: BTreeMap<Bytes, Stored>,
@@ -82,7 +82,7 @@ impl MemoryStore {
         self.cluster_version = Some(version);
     }
 
-    /// Applies a transaction as apply does: blind, under the next revision.
+    /// Applies `ops` at the next revision. Like the real apply, it does not check for conflicts.
     pub fn commit(&mut self, ops: Vec<Op>) -> Vec<Change> {
         self.revision += 1;
         let revision = self.revision;
@@ -125,17 +125,17 @@ impl MemoryStore {
         changes
     }
 
-    /// All records, in order.
+    /// Returns all records in key order.
     pub fn records(&self) -> &BTreeMap<Bytes, Stored> {
         &self.records
     }
 
-    /// Goes on as if so many transactions had been committed.
+    /// Advances the revision as if `count` transactions had been committed.
     pub fn skip_revisions(&mut self, count: u64) {
         self.revision += count;
     }
 
-    /// Puts raw bytes in place, to play an attacker who writes to the disk.
+    /// Overwrites a record with raw bytes, to simulate an attacker with write access to the disk.
     pub fn tamper(&mut self, key: Bytes, stored: Stored) {
         self.records.insert(key, stored);
     }

@@ -1,4 +1,4 @@
-//! What a caller may ask to do with audits, and the paths by which policies grant it.
+//! Audit management actions and the policy paths that authorize them.
 
 use crate::{
     policy::Operation,
@@ -10,24 +10,24 @@ const DEVICES: &str = "sys/audit";
 const HASH: &str = "sys/audit-hash";
 const HEADERS: &str = "sys/config/auditing/request-headers";
 
-/// What is to be done.
+/// An audit management action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ManageAudit {
-    /// List the devices of a node.
+    /// List a node's audit devices.
     ListDevices,
     /// Enable a device.
     Enable(Path),
-    /// Disable one.
+    /// Disable a device.
     Disable(Path),
-    /// Find out what stands for a value in the records of a device.
+    /// Compute a device's HMAC of a value.
     Hash(Path),
-    /// Show the headers that records show.
+    /// List the audited headers.
     ListHeaders,
-    /// Show one of them.
+    /// Read the settings of one audited header.
     ReadHeader(Path),
-    /// Have records show a header.
+    /// Add or update an audited header.
     WriteHeader(Path),
-    /// Have them show it no more.
+    /// Stop auditing a header.
     DeleteHeader(Path),
 }
 
@@ -38,7 +38,8 @@ fn below(folder: &str, path: &Path) -> String {
 impl Action for ManageAudit {
     fn required_access(&self) -> RequiredAccess<'_> {
         let (operation, path) = match self {
-            // It needs nothing but the path: who may guess a value may look whether it is in the records.
+            // Does not require `sudo`: access to the path is enough to check whether a guessed
+            // value appears in the audit log.
             Self::Hash(path) => {
                 return RequiredAccess::new(Operation::Update, below(HASH, path));
             }

@@ -1,4 +1,4 @@
-//! Which headers of HTTP requests audit records show: written, read, removed. None by itself.
+//! Manages the HTTP request headers that audit records include. None is included by default.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// Headers that hold tokens: no record shows them, whatever is asked for.
+/// Headers that carry tokens and can never be audited.
 const NEVER: [&str; 4] = [
     "authorization",
     "cookie",
@@ -44,24 +44,24 @@ fn store(
     Ok(Plan { txn, response: () })
 }
 
-/// A header's name as it is kept.
+/// Validates a header name and returns it in lower case, as it is stored.
 fn name(path: &Path) -> Result<String, Refusal> {
     let name = path.as_str().to_ascii_lowercase();
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     if name.len() > AUDITED_HEADER_BYTES_MAX || !name.bytes().all(fits) {
-        let problem = format!("letters, digits and -, at most {AUDITED_HEADER_BYTES_MAX} of them");
+        let problem = format!("must be at most {AUDITED_HEADER_BYTES_MAX} letters, digits, hyphens or underscores");
         return Err(Refusal::argument("name", problem));
     }
     if NEVER.contains(&name.as_str()) {
-        return Err(Refusal::argument("name", "this header holds a token"));
+        return Err(Refusal::argument("name", "this header carries a token and cannot be audited"));
     }
     Ok(name)
 }
 
-/// Has audit records show a header, `hashed` or in clear.
+/// Adds a header to audit records, as an HMAC if `hashed` is true and otherwise in plaintext.
 ///
 /// # Errors
-/// It can't be one, or holds tokens, or there are as many as may be.
+/// The name is invalid, the header carries tokens, or the limit on audited headers is reached.
 pub fn write_header(
     permit: &Permit<'_, ManageAudit>,
     header: &Path,
@@ -72,24 +72,24 @@ pub fn write_header(
     let mut row = load(view)?;
     row.value.insert(header, hashed);
     if row.value.len() > AUDITED_HEADERS_MAX {
-        let problem = format!("there are {AUDITED_HEADERS_MAX} already, as many as may be");
+        let problem = format!("the limit of {AUDITED_HEADERS_MAX} audited headers has been reached");
         return Err(Refusal::argument("name", problem));
     }
     store(view, &row, random)
 }
 
-/// The headers that audit records show, each with whether a hash stands for its value.
+/// Returns the audited headers, each with whether its value is hashed.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn read_headers(permit: &Permit<'_, ManageAudit>) -> Result<BTreeMap<String, bool>, Refusal> {
     Ok(load(permit.context().view)?.value)
 }
 
-/// Has audit records show a header no more. That they don't is no error.
+/// Stops auditing a header. Succeeds even if the header is not audited.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn delete_header(
     permit: &Permit<'_, ManageAudit>,
     header: &Path,

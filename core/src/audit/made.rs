@@ -1,5 +1,5 @@
-//! What a transaction made for its caller: tokens, leases, the answer that is kept under a request id. When the
-//! answer can't be recorded, nobody is given any of it, and one transaction ends it.
+//! Tracks the tokens, leases and idempotency records that a transaction created. If the response
+//! cannot be audited, the caller receives none of them, and one transaction rolls them all back.
 
 use crate::{
     barrier::{NameChain, RequestHash, TokenHash},
@@ -9,7 +9,7 @@ use crate::{
     token::{self, Context, TokenError},
 };
 
-/// What was made, by the keys of its records.
+/// The keys of the records that a transaction created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Made {
     tokens: Vec<TokenHash>,
@@ -18,7 +18,8 @@ pub struct Made {
 }
 
 impl Made {
-    /// What a transaction makes. What it changes, such as the uses that a token has left, isn't among it.
+    /// Collects the records that `txn` creates. Updates, such as a token's remaining uses, are
+    /// ignored.
     pub fn by(txn: &Txn) -> Self {
         let mut made = Self::default();
         for op in txn.ops() {
@@ -37,15 +38,15 @@ impl Made {
         made
     }
 
-    /// Whether it is nothing.
+    /// Returns whether no records were created.
     pub fn is_empty(&self) -> bool {
         self.tokens.is_empty() && self.leases.is_empty() && self.answers.is_empty()
     }
 
-    /// Ends all of it that is still there.
+    /// Plans a transaction that revokes or deletes the records that still exist.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if storage cannot be read.
     pub fn end(&self, context: Context<'_>, random: &mut dyn Random) -> Result<Txn, TokenError> {
         let (view, mut txn) = (context.view, Txn::default());
         for hash in &self.leases {
@@ -72,7 +73,7 @@ impl Made {
     }
 }
 
-/// The key of a record, if it is one of this table.
+/// Decodes a storage key if it belongs to table `T`.
 fn key_in<T: Table>(key: &[u8]) -> Option<T::Key> {
     T::read_key(strip::<T>(key)?)
 }
@@ -140,7 +141,7 @@ mod tests {
         assert!(!cluster.alive(&child) && cluster.alive(&kept) && cluster.alive(&root));
         assert!(!is_kept(&cluster).unwrap());
         assert_eq!(leases(&cluster), 0);
-        // Twice is as good as once.
+        // Rollback is idempotent.
         cluster.commit(end).unwrap();
         assert!(cluster.alive(&kept));
     }

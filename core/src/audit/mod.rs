@@ -1,5 +1,6 @@
-//! What the state has to do with audits: who may manage them, which headers their records show, and how what a
-//! call made is ended when its answer can't be recorded. The records themselves are the server's.
+//! Audit logic that involves stored state: authorization of audit management, the audited request
+//! headers, and rollback of a request whose response cannot be audited. The server writes the audit
+//! records.
 
 mod action;
 mod headers;

@@ -1,6 +1,7 @@
-//! XAES-256-GCM (<https://c2sp.org/XAES-256-GCM>) over the AES-256-GCM of aws-lc-rs:
-//! 192-bit nonces, so that random ones never meet and no counter has to be kept safe. It
-//! never makes a nonce itself.
+//! XAES-256-GCM (<https://c2sp.org/XAES-256-GCM>), built on the AES-256-GCM of aws-lc-rs.
+//!
+//! Its 192-bit nonces can be chosen at random without risk of collision, so no counter has to be
+//! persisted. Callers supply the nonces.
 
 use aws_lc_rs::{
     aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey},
@@ -8,21 +9,21 @@ use aws_lc_rs::{
 };
 use zeroize::{Zeroize, Zeroizing};
 
-/// Bytes of a key.
+/// The key length in bytes.
 pub const KEY_BYTES: usize = 32;
-/// Bytes of a nonce.
+/// The nonce length in bytes.
 pub const NONCE_BYTES: usize = 24;
-/// Bytes of the authentication tag at the end of a ciphertext.
+/// The length in bytes of the authentication tag that ends a ciphertext.
 pub const TAG_BYTES: usize = 16;
 
 const BLOCK_BYTES: usize = 16;
 
-/// Sealing or opening failed. Why is not told: an attacker would learn from it.
+/// Encryption or decryption failed. The error has no detail, because detail would help an attacker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the data could not be authenticated")]
 pub struct AeadError;
 
-/// A key, with what every use of it shares computed once.
+/// An XAES-256-GCM key with its precomputed subkey.
 pub struct AeadKey {
     block: EncryptingKey,
     /// The CMAC subkey K1.
@@ -30,7 +31,7 @@ pub struct AeadKey {
 }
 
 impl AeadKey {
-    /// Takes in a key.
+    /// Creates a key from raw bytes.
     pub fn new(key: &[u8; KEY_BYTES]) -> Result<Self, AeadError> {
         let unbound = UnboundCipherKey::new(&AES_256, key).map_err(|_| AeadError)?;
         let block = EncryptingKey::ecb(unbound).map_err(|_| AeadError)?;
@@ -40,7 +41,7 @@ impl AeadKey {
         Ok(Self { block, k1 })
     }
 
-    /// Appends ciphertext and tag of `plaintext` to `out`. A nonce is used once.
+    /// Encrypts `plaintext` and appends the ciphertext and tag to `out`. Never reuse a nonce.
     pub fn seal(
         &self,
         nonce: &[u8; NONCE_BYTES],
@@ -65,8 +66,8 @@ impl AeadKey {
         Ok(())
     }
 
-    /// The plaintext, if this key sealed exactly this, under this nonce and for this
-    /// associated data.
+    /// Authenticates and decrypts `sealed`. Fails unless the key, nonce and associated data all
+    /// match.
     pub fn open(
         &self,
         nonce: &[u8; NONCE_BYTES],
@@ -88,8 +89,8 @@ impl AeadKey {
         Ok(plaintext)
     }
 
-    /// The AES-256-GCM key and nonce that stand for this key and an extended nonce: a
-    /// counter KDF with CMAC, which fits into two blocks.
+    /// Derives the AES-256-GCM key and nonce for an extended nonce. The KDF is CMAC in counter
+    /// mode, and its output is two blocks.
     fn derive(&self, nonce: &[u8; NONCE_BYTES]) -> Result<(LessSafeKey, Nonce), AeadError> {
         let (context, rest) = nonce.split_at(12);
         let mut derived = Zeroizing::new([0; 2 * BLOCK_BYTES]);
@@ -114,14 +115,14 @@ impl Drop for AeadKey {
     }
 }
 
-/// Each block for itself: the bare block cipher, which the KDF is made of.
+/// Encrypts each block independently (ECB). This is the raw block cipher that the KDF is built on.
 fn encrypt_blocks(key: &EncryptingKey, blocks: &mut [u8]) -> Result<(), AeadError> {
     key.less_safe_encrypt(blocks, EncryptionContext::None)
         .map(drop)
         .map_err(|_| AeadError)
 }
 
-/// Doubling in GF(2^128), in constant time.
+/// Doubles `block` in GF(2^128), in constant time.
 fn double(block: &mut [u8; BLOCK_BYTES]) {
     let value = u128::from_be_bytes(*block);
     let carry = (value >> 127) * 0b1000_0111;
@@ -167,8 +168,8 @@ mod tests {
         assert!(key.open(NONCE, b"c2sp.org/XAES-256-GCM", &sealed).is_ok());
     }
 
-    /// The accumulated test of the specification: random inputs drawn from one SHAKE-128
-    /// stream, all ciphertexts hashed by another.
+    /// Runs the specification's accumulated test: one SHAKE-128 stream generates the inputs, and
+    /// another hashes all the ciphertexts.
     fn accumulated(iterations: usize) -> String {
         let mut stream = Shake128::default();
         let first: [u8; 16] = Shake128::default().squeeze_array();
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "the long form of the same: make core-full"]
+    #[ignore = "slow; run with `make core-full`"]
     fn accumulated_1_000_000() {
         let expected = "2163ae1445985a30b60585ee67daa55674df06901b890593e824b8a7c885ab15";
         assert_eq!(accumulated(1_000_000), expected);
@@ -223,7 +224,7 @@ mod tests {
         assert!(key.open(NONCE, b"place", b"").is_err());
     }
 
-    /// SHAKE-128, written down for the accumulated test alone.
+    /// A minimal SHAKE-128, used only by the accumulated test.
     #[derive(Default)]
     struct Shake128 {
         state: [u64; 25],

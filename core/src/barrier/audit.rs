@@ -1,12 +1,12 @@
-//! Hashes that stand for values in audit records. Whoever knows a value finds it in the records of a device;
-//! nobody reads one out of them.
+//! HMACs that replace sensitive values in audit records. An operator can search a device's records
+//! for a known value, but cannot recover a value from them.
 
 use aws_lc_rs::hmac;
 
-/// What a hash begins with, as in the records of other servers of this kind.
+/// The prefix of every hash, as in Vault's audit log.
 const PREFIX: &str = "hmac-sha256:";
 
-/// The key by which one audit device hashes.
+/// The HMAC key of one audit device.
 pub struct AuditKey(hmac::Key);
 
 impl AuditKey {
@@ -14,7 +14,7 @@ impl AuditKey {
         Self(hmac::Key::new(hmac::HMAC_SHA256, key))
     }
 
-    /// What stands for a value.
+    /// Returns the prefixed, hex-encoded HMAC of `value`.
     pub fn hash(&self, value: &str) -> String {
         let tag = hmac::sign(&self.0, value.as_bytes());
         let mut shown = String::with_capacity(PREFIX.len() + 2 * tag.as_ref().len());
@@ -42,7 +42,8 @@ mod tests {
         assert!(digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
         assert_ne!(hash, barrier.audit_key("other").hash("value"));
         assert_ne!(hash, barrier.audit_key("file").hash("value "));
-        // It stays over rotations, restarts and nodes: records are searched for years.
+        // The hash is stable across rotations, restarts and nodes, because audit logs are searched
+        // years later.
         let rotated = keyring.rotated(UnixMillis::new(1), 1, &mut random);
         let rotated = Barrier::new(&rotated).unwrap();
         assert_eq!(hash, rotated.audit_key("file").hash("value"));

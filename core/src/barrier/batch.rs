@@ -1,5 +1,5 @@
-//! The key of batch tokens: what it seals is the token itself, kept by its holder alone. It never
-//! rotates, and never sees what a token says.
+//! The key that encrypts batch tokens. The ciphertext is the token itself, and only the client
+//! stores it. The key never rotates, and this module treats the payload as opaque.
 
 use zeroize::Zeroizing;
 
@@ -9,15 +9,15 @@ use crate::{
     types::Secret,
 };
 
-/// First byte of a sealed token: the layout, the cipher and what is inside.
+/// The first byte of an encrypted token. It identifies the layout, cipher and payload format.
 const FORMAT: u8 = 1;
-/// What it is bound to beside the format, so that nothing else that this key may ever seal passes
-/// for a token. The key is the cluster's own, so that no other cluster's does, either.
+/// Associated data, so that nothing else encrypted with this key can be used as a token. The key is
+/// unique to the cluster, so tokens from other clusters are rejected too.
 const CONTEXT: &[u8] = b"tenure batch token v1";
-/// What a sealed token has more than what it says.
+/// The number of bytes that encryption adds to a token's payload.
 pub const BATCH_OVERHEAD_BYTES: usize = 1 + NONCE_BYTES + TAG_BYTES;
 
-/// Seals and opens batch tokens.
+/// Encrypts and decrypts batch tokens.
 pub struct BatchKey(AeadKey);
 
 impl BatchKey {
@@ -25,7 +25,8 @@ impl BatchKey {
         AeadKey::new(key.expose()).map(Self)
     }
 
-    /// `[format][nonce][ciphertext and tag]`. `None`: the cipher refuses, which it has no reason to.
+    /// Encrypts a payload as `[format][nonce][ciphertext and tag]`. Returns `None` if the cipher
+    /// fails, which is not expected to happen.
     pub fn seal(&self, plain: &[u8], random: &mut dyn Random) -> Option<Vec<u8>> {
         let nonce: [u8; NONCE_BYTES] = array(random);
         let mut out = Vec::with_capacity(BATCH_OVERHEAD_BYTES + plain.len());
@@ -35,8 +36,8 @@ impl BatchKey {
         Some(out)
     }
 
-    /// What a sealed token says; `None` for anything that this key didn't seal so. The caller
-    /// bounds the length.
+    /// Decrypts a token. Returns `None` unless [`Self::seal`] produced it with this key. The caller
+    /// must limit the input length.
     pub fn open(&self, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         let (&format, rest) = sealed.split_first()?;
         let (nonce, ciphertext) = rest.split_first_chunk::<NONCE_BYTES>()?;
@@ -57,7 +58,7 @@ mod tests {
 
     use super::BatchKey;
 
-    /// Tokens of this form are in the hands of their holders: they open for as long as they live.
+    /// Clients hold tokens in this format, so it must remain readable until they expire.
     #[test]
     fn the_form_of_a_sealed_token_is_frozen() {
         let key = BatchKey::new(&Secret::new([7; 32])).unwrap();
@@ -91,12 +92,12 @@ mod tests {
                 .open(&sealed)
                 .is_none()
         );
-        // A rotated barrier opens what was sealed before, and the other way round.
+        // Tokens work across a key rotation, in both directions.
         let rotated = Barrier::new(&keyring.rotated(UnixMillis::new(1), 1, &mut random)).unwrap();
         assert!(rotated.batch().open(&sealed).is_some());
         let newer = rotated.batch().seal(b"token", &mut random).unwrap();
         assert!(barrier.batch().open(&newer).is_some());
-        // What the barrier seals for a place is no token.
+        // An encrypted storage value is not a valid token.
         let stored = barrier.seal(b"place", b"token", &mut random).unwrap();
         assert!(barrier.batch().open(&stored).is_none());
     }

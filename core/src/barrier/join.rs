@@ -1,9 +1,9 @@
-//! The join exchange: a node proves that its operator holds the unseal quorum by opening
-//! a challenge, and the cluster proves the same to the node. The challenge carries its own
-//! state, so that strangers fill no memory; nothing of it is stored.
+//! The join exchange. A joining node proves that its operator holds a quorum of unseal shares by
+//! decrypting a challenge, and the cluster proves the same to the node. The challenge carries its
+//! own state, so unauthenticated clients cannot make the cluster store anything.
 //!
-//! It proves knowledge of the root key and nothing more: who may join is decided by the
-//! caller, and the connection must already be bound to the joiner's public key.
+//! The exchange proves only knowledge of the root key. The caller decides who may join, and the
+//! connection must already be bound to the joining node's public key.
 
 use aws_lc_rs::hmac;
 use subtle::ConstantTimeEq;
@@ -23,31 +23,33 @@ const JOIN_CONTEXT: &[u8] = b"tenure join v1";
 const CHALLENGE_CONTEXT: &[u8] = b"tenure join challenge v1";
 const PROOF_CONTEXT: &[u8] = b"tenure join proof v1";
 const KEPT_CONTEXT: &[u8] = b"tenure join kept key v1";
-/// Shorter than anything that is proven, and it never leaves the process.
+/// Shorter than any input to a proof, so the two cannot collide. Its HMAC never leaves the process.
 const SAME_ROOT_CONTEXT: &[u8] = b"tenure same root v1";
 
-/// Bytes of an answer.
+/// The length of a challenge's secret in bytes.
 pub const ANSWER_BYTES: usize = 32;
-/// Bytes of the cluster's proof.
+/// The length of the cluster's proof in bytes.
 pub const PROOF_BYTES: usize = 32;
 
-/// What only the one who opened a challenge knows.
+/// The random secret inside a challenge, which is also the correct response. Only a holder of the
+/// root key can recover it.
 pub type Answer = Secret<[u8; ANSWER_BYTES]>;
 
-/// Why a join exchange failed.
+/// An error in the join exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
-    /// Not made for this key, by another cluster, or with other shares.
-    #[error("the challenge could not be opened: the keys differ")]
+    /// The challenge was issued for another public key, by another cluster, or under another root
+    /// key.
+    #[error("failed to decrypt the join challenge: the keys do not match")]
     Challenge,
-    /// Answered too late.
-    #[error("the challenge has expired")]
+    /// The response arrived after the challenge expired.
+    #[error("the join challenge has expired")]
     Expired,
-    /// A wrong answer.
-    #[error("the answer to the challenge is wrong")]
+    /// The response does not match the challenge.
+    #[error("incorrect response to the join challenge")]
     Answer,
-    /// The cluster couldn't prove that it holds the same root key.
-    #[error("the cluster's proof is wrong")]
+    /// The cluster failed to prove that it holds the same root key.
+    #[error("the cluster failed to prove that it holds the same key")]
     Proof,
 }
 
@@ -58,13 +60,13 @@ pub struct JoinKey {
 }
 
 impl JoinKey {
-    /// Whether both come from one root key.
+    /// Returns whether both were derived from the same root key.
     pub fn is_of_root_of(&self, other: &Self) -> bool {
         let mark = |key: &Self| hmac::sign(&key.proof, SAME_ROOT_CONTEXT);
         mark(self).as_ref().ct_eq(mark(other).as_ref()).into()
     }
 
-    /// Derives the keys.
+    /// Derives the join keys from `root`.
     pub fn derive(root: &RootKey) -> Result<Self, JoinError> {
         let join = derive(root.expose(), JOIN_CONTEXT);
         let challenge = derive(&join, CHALLENGE_CONTEXT);
@@ -75,7 +77,7 @@ impl JoinKey {
         })
     }
 
-    /// A challenge for the node that holds `joiner_key` (its public key).
+    /// Creates a challenge for the node whose public key is `joiner_key`.
     pub fn challenge(
         &self,
         joiner_key: &[u8],
@@ -86,11 +88,11 @@ impl JoinKey {
         self.seal(&answer, &associated(joiner_key), expires, random)
     }
 
-    /// Seals a random key that takes the place of the root key in an exchange, for this cluster alone:
-    /// the joiner brings it back, so that nothing of it is kept here.
+    /// Encrypts a random key that replaces the root key for one exchange. Only this cluster can
+    /// decrypt it. The joining node sends it back, so the cluster stores nothing.
     ///
     /// # Errors
-    /// The cipher refuses.
+    /// Fails if encryption fails.
     pub fn keep(
         &self,
         key: &RootKey,
@@ -102,10 +104,10 @@ impl JoinKey {
         self.seal(&Secret::new(bytes), KEPT_CONTEXT, expires, random)
     }
 
-    /// The key that [`JoinKey::keep`] sealed.
+    /// Decrypts a key that [`JoinKey::wrap_key`] encrypted.
     ///
     /// # Errors
-    /// Another cluster sealed it, or its time is over.
+    /// The key was encrypted by another cluster, or has expired.
     pub fn kept(&self, sealed: &[u8], now: UnixMillis) -> Result<RootKey, JoinError> {
         let (key, expires) = self.open(KEPT_CONTEXT, sealed)?;
         if now >= expires {
@@ -136,12 +138,14 @@ impl JoinKey {
         Ok(out)
     }
 
-    /// The joiner's part: opens a challenge made for its own public key.
+    /// On the joining node: decrypts a challenge issued for its public key and returns the
+    /// response.
     pub fn answer(&self, joiner_key: &[u8], challenge: &[u8]) -> Result<Answer, JoinError> {
         Ok(self.open(&associated(joiner_key), challenge)?.0)
     }
 
-    /// The cluster's part: the challenge was ours, is still fresh, and this answers it.
+    /// On the cluster: checks that it issued the challenge, that the challenge has not expired, and
+    /// that the response matches.
     pub fn verify(
         &self,
         joiner_key: &[u8],
@@ -160,7 +164,8 @@ impl JoinKey {
         }
     }
 
-    /// The cluster's own proof: it holds the same root key, and this is its membership.
+    /// On the cluster: returns a proof that it holds the root key. The proof also authenticates the
+    /// cluster ID and membership.
     pub fn prove(
         &self,
         answer: &Answer,
@@ -176,7 +181,7 @@ impl JoinKey {
         proof
     }
 
-    /// The joiner's check of that proof.
+    /// On the joining node: verifies the proof from [`JoinKey::prove`].
     pub fn verify_proof(
         &self,
         answer: &Answer,
@@ -227,7 +232,8 @@ fn associated(joiner_key: &[u8]) -> Vec<u8> {
     [CHALLENGE_CONTEXT, joiner_key].concat()
 }
 
-/// HMAC-SHA256 as a key derivation: the input is a full-strength key already.
+/// Derives a key with HMAC-SHA256. No extract step is needed, because the input is already a
+/// full-strength key.
 fn derive(key: &[u8; 32], context: &[u8]) -> Zeroizing<[u8; 32]> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, key);
     let mut derived = Zeroizing::new([0; 32]);
@@ -285,7 +291,7 @@ mod tests {
         assert!(cluster.kept(&kept, NOW).unwrap() == key);
         assert_eq!(cluster.kept(&kept, END).err(), Some(JoinError::Expired));
         assert_eq!(other.kept(&kept, NOW).err(), Some(JoinError::Challenge));
-        // It passes for no challenge, nor a challenge for it.
+        // A wrapped key and a challenge are not interchangeable.
         assert!(cluster.answer(b"joiner", &kept).is_err());
         let challenge = cluster.challenge(b"joiner", END, &mut random).unwrap();
         assert!(cluster.kept(&challenge, NOW).is_err());

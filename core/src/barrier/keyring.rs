@@ -1,5 +1,5 @@
-//! The keys below the root key, and the root key itself. In memory they are zeroized when
-//! dropped; outside they exist sealed alone.
+//! The root key and the keyring that it protects. Keys are zeroized on drop and leave memory only
+//! in encrypted form.
 
 use std::collections::BTreeMap;
 
@@ -16,46 +16,46 @@ use crate::{
     types::{Secret, UnixMillis},
 };
 
-/// Version of the encoded keyring that this build writes, and the newest that it reads.
+/// The keyring format that this build writes, and the newest that it can read.
 const FORMAT: u32 = 1;
-/// What a sealed keyring is bound to, so that nothing else sealed by a root key passes
-/// for one.
+/// Associated data, so that nothing else encrypted with the root key can be used as a keyring.
 const KEYRING_CONTEXT: &[u8] = b"tenure keyring v1";
 
 type Key = Secret<[u8; KEY_BYTES]>;
 
-/// The key that the shares give. It seals the keyring, and nothing else.
+/// The key that the unseal shares reconstruct. It encrypts only the keyring.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RootKey(Key);
 
 impl RootKey {
-    /// A new root key.
+    /// Generates a random root key.
     pub fn generate(random: &mut dyn Random) -> Self {
         Self(Secret::new(array(random)))
     }
 
-    /// Takes a key back from combined shares or from its record; `None` for another length.
+    /// Creates a root key from combined shares or a stored record. Returns `None` if the length is
+    /// wrong.
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(|key| Self(Secret::new(key)))
     }
 
-    /// The key itself, to split it or to seal it under the barrier.
+    /// Returns the raw key, for splitting into shares or encrypting under the barrier.
     pub fn expose(&self) -> &[u8; KEY_BYTES] {
         self.0.expose()
     }
 }
 
-/// Why a sealed keyring could not be opened.
+/// An error from decrypting the keyring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringError {
-    /// The root key is not the one that sealed it: a share was wrong, or the record was
-    /// changed. Which of them can't be told.
-    #[error("the key does not open the keyring: at least one share is wrong")]
+    /// Authentication failed: either a share was wrong or the record was modified. The two cases
+    /// cannot be distinguished.
+    #[error("failed to decrypt the keyring: at least one share is wrong")]
     WrongKey,
-    /// A newer version wrote it.
-    #[error("the keyring has format {0}, and this build reads up to {FORMAT}")]
+    /// The keyring was written by a newer version.
+    #[error("unsupported keyring format {0}: this build supports formats up to {FORMAT}")]
     Newer(u32),
-    /// It was opened, and is not a keyring.
+    /// The data is not a valid keyring.
     #[error("the keyring is malformed")]
     Malformed,
 }
@@ -64,7 +64,7 @@ pub enum KeyringError {
 struct BarrierKey {
     key: Key,
     created: UnixMillis,
-    /// Revision of the state that it was made on.
+    /// The state's revision when the key was created.
     since: u64,
 }
 
@@ -79,7 +79,7 @@ pub struct Keyring {
 }
 
 impl Keyring {
-    /// A new keyring, with the barrier key of term 1.
+    /// Generates a keyring whose only barrier key has term 1.
     pub fn generate(now: UnixMillis, random: &mut dyn Random) -> Self {
         let mut key = || Secret::new(array(random));
         let first = BarrierKey {
@@ -97,7 +97,7 @@ impl Keyring {
         }
     }
 
-    /// The keyring with one more barrier key, which seals what comes after this revision.
+    /// Returns a copy with a new barrier key, which encrypts writes after revision `since`.
     #[must_use]
     pub fn rotated(&self, now: UnixMillis, since: u64, random: &mut dyn Random) -> Self {
         let mut barrier = self.barrier.clone();
@@ -117,33 +117,33 @@ impl Keyring {
         }
     }
 
-    /// The newest term: its key seals.
+    /// Returns the newest term, whose key encrypts new writes.
     pub fn term(&self) -> u32 {
         self.barrier
             .last_key_value()
             .map_or(ROOT_TERM, |(&term, _)| term)
     }
 
-    /// When the newest barrier key was made.
+    /// Returns the creation time of the newest barrier key.
     pub fn term_created(&self) -> UnixMillis {
         self.barrier
             .last_key_value()
             .map_or(UnixMillis::default(), |(_, key)| key.created)
     }
 
-    /// Revision of the state that the newest barrier key was made on.
+    /// Returns the revision at which the newest barrier key was created.
     pub fn term_since(&self) -> u64 {
         self.barrier
             .last_key_value()
             .map_or(0, |(_, key)| key.since)
     }
 
-    /// The key of batch tokens.
+    /// Returns the key that encrypts batch tokens.
     pub fn batch_key(&self) -> &Secret<[u8; KEY_BYTES]> {
         &self.batch
     }
 
-    /// The key of hashes in audit records.
+    /// Returns the key from which audit HMAC keys are derived.
     pub fn audit_key(&self) -> &Secret<[u8; KEY_BYTES]> {
         &self.audit
     }
@@ -152,7 +152,7 @@ impl Keyring {
         self.barrier.iter().map(|(&term, key)| (term, &key.key))
     }
 
-    /// The keyring, sealed by the root key.
+    /// Encodes the keyring and encrypts it with the root key.
     pub fn seal(&self, root: &RootKey, random: &mut dyn Random) -> Result<Vec<u8>, KeyringError> {
         let bytes = |key: &Key| key.expose().to_vec();
         let plain = proto::Keyring {
@@ -186,7 +186,7 @@ impl Keyring {
         Ok(out)
     }
 
-    /// Opens a sealed keyring. This is also how a root key is proven right.
+    /// Decrypts a keyring. Success also verifies that `root` is the correct root key.
     pub fn open(root: &RootKey, sealed: &[u8]) -> Result<Self, KeyringError> {
         let (layout, ciphertext) = Layout::parse_root(sealed).ok_or(KeyringError::Malformed)?;
         let plain = AeadKey::new(root.expose())

@@ -1,5 +1,5 @@
-//! The barrier: bytes in, bytes out. All that is stored passes through it; nothing below
-//! it sees a name or a value in clear. It stores nothing itself.
+//! The encryption barrier. All stored data passes through it, so the layers below never see a
+//! plaintext name or value. The barrier itself stores nothing.
 
 pub mod aead;
 mod audit;

@@ -1,5 +1,5 @@
-//! Keyed hashes stand for names in storage keys: equal names in two places look
-//! different, and nothing can be guessed without the key. It never keeps a name.
+//! Keyed hashes that replace names in storage keys. The same name hashes differently under
+//! different parents, and names cannot be guessed without the key.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::types::{Accessor, MountId, Secret, TokenId};
 
-/// Each use of a key has its own first byte, so that no two uses give the same hash.
+/// Domain separation: each use of a key prefixes its input with a different byte.
 #[derive(Clone, Copy)]
 #[repr(u8)]
 pub(super) enum Domain {
@@ -29,8 +29,8 @@ impl HashKey {
         Self(hmac::Key::new(hmac::HMAC_SHA256, key.expose()))
     }
 
-    /// The hash of `parts`, each preceded by its length: no two lists of parts give the
-    /// same input.
+    /// Hashes `parts`. Each part is length-prefixed, so different lists never produce the same
+    /// input.
     pub(super) fn hash(&self, domain: Domain, parts: &[&[u8]]) -> [u8; 32] {
         let mut context = hmac::Context::with_key(&self.0);
         context.update(&[domain as u8]);
@@ -73,21 +73,21 @@ macro_rules! hash_type {
         pub struct $name(pub(super) [u8; $bytes]);
 
         impl $name {
-            /// Bytes of the hash.
+            /// The hash length in bytes.
             pub const BYTES: usize = $bytes;
 
-            /// Takes a hash back from a storage key; `None` for another length.
+            /// Parses a hash from a storage key. Returns `None` if the length is wrong.
             pub fn from_slice(bytes: &[u8]) -> Option<Self> {
                 bytes.try_into().ok().map(Self)
             }
 
-            /// The bytes.
+            /// Returns the raw bytes.
             pub fn as_bytes(&self) -> &[u8; $bytes] {
                 &self.0
             }
         }
 
-        /// The first bytes alone: enough to tell hashes apart.
+        /// Prints only the first four bytes, which is enough to distinguish hashes.
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 write!(f, "{}({}..)", stringify!($name), hex::encode(&self.0[..4]))
@@ -97,33 +97,33 @@ macro_rules! hash_type {
 }
 
 hash_type!(
-    /// Stands for a name below a parent.
+    /// The keyed hash of a name and its parent.
     NameHash,
     16
 );
 hash_type!(
-    /// Stands for a token id.
+    /// The keyed hash of a token ID.
     TokenHash,
     32
 );
 hash_type!(
-    /// Stands for an accessor.
+    /// The keyed hash of an accessor.
     AccessorHash,
     32
 );
 hash_type!(
-    /// Stands for a request id of one caller.
+    /// The keyed hash of a request ID and its caller.
     RequestHash,
     32
 );
 
-/// A path as it is stored: the hash of each of its names, every one keyed by the hash before
-/// it. A path that begins with another one has a chain that begins with the other's.
+/// The stored form of a path: the concatenated hashes of its segments, each chained to the previous
+/// hash. If one path is a prefix of another, so is its chain.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NameChain(Bytes);
 
 impl NameChain {
-    /// Takes a chain back from a storage key; `None` if it isn't made of whole hashes.
+    /// Parses a chain from a storage key. Returns `None` unless it consists of whole hashes.
     pub fn from_slice(bytes: &[u8]) -> Option<Self> {
         let whole = bytes.len().is_multiple_of(NameHash::BYTES);
         whole.then(|| Self(Bytes::copy_from_slice(bytes)))
@@ -138,23 +138,23 @@ impl NameChain {
         Self(chain.into())
     }
 
-    /// The bytes.
+    /// Returns the raw bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Whether it stands for no name at all: the prefix of everything.
+    /// Returns whether the chain is empty. The empty chain is a prefix of every chain.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The hashes that it is made of, from the top.
+    /// Iterates over the segment hashes, starting at the root.
     pub fn names(&self) -> impl Iterator<Item = NameHash> {
         let names = self.0.chunks_exact(NameHash::BYTES);
         names.filter_map(NameHash::from_slice)
     }
 
-    /// All chains that it begins with, the shortest first, itself last; not the empty one.
+    /// Iterates over the non-empty prefixes, from the shortest to the chain itself.
     pub fn prefixes(&self) -> impl Iterator<Item = Self> {
         let ends = (NameHash::BYTES..=self.0.len()).step_by(NameHash::BYTES);
         ends.map(|end| Self(self.0.slice(..end)))
@@ -165,7 +165,7 @@ impl NameChain {
         Self([&self.0[..], &[u8::MAX; NameHash::BYTES]].concat().into())
     }
 
-    /// Whether `prefix` is one of them, or empty.
+    /// Returns whether `prefix` is a prefix of this chain. The empty chain always is.
     pub fn starts_with(&self, prefix: &Self) -> bool {
         self.0.starts_with(&prefix.0)
     }
@@ -177,7 +177,7 @@ impl FromIterator<NameHash> for NameChain {
     }
 }
 
-/// The first bytes of the last hash alone.
+/// Prints the segment count and the first bytes of the last hash.
 impl fmt::Debug for NameChain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names = self.0.len() / NameHash::BYTES;
@@ -188,15 +188,15 @@ impl fmt::Debug for NameChain {
 }
 
 impl NameHash {
-    /// The parent of names at the top.
+    /// The parent of top-level names.
     pub const ROOT: Self = Self([0; 16]);
 
-    /// The parent of the names at the top of a mount: no two mounts have the same.
+    /// Returns the parent of a mount's top-level names. It is unique to the mount.
     pub fn of_mount(mount: &MountId) -> Self {
         Self(*mount.as_bytes())
     }
 
-    /// The parent of the names at the top of a token's cubbyhole.
+    /// Returns the parent of the top-level names in a token's cubbyhole.
     pub fn of_token(token: &TokenHash) -> Self {
         let mut hash = [0; Self::BYTES];
         hash.copy_from_slice(&token.0[..Self::BYTES]);
@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_hash_is_frozen() {
-        // What is on disk depends on it: this must never change.
+        // Stored keys depend on this hash, so it must never change.
         let key = HashKey::new(&Secret::new([0; 32]));
         let token = key.token(&TokenId::parse("hvs.test").unwrap());
         assert_eq!(

@@ -1,5 +1,5 @@
-//! Sealed values: `[format u8][term be u32][nonce 24][ciphertext and tag]`, bound to the
-//! storage key, so that a value can't be moved. It never sees what a value means.
+//! Encrypts stored values as `[format u8][term be u32][nonce 24][ciphertext and tag]`. The storage
+//! key is the associated data, so a value cannot be moved to another key.
 
 use std::collections::BTreeMap;
 
@@ -17,20 +17,20 @@ use crate::{
     types::{Accessor, TokenId, limits::SEALED_VALUE_BYTES_MAX},
 };
 
-/// Version of the layout.
+/// The version of the ciphertext layout.
 const FORMAT: u8 = 1;
-/// The term that stands for the root key.
+/// The reserved term that identifies the root key.
 pub(super) const ROOT_TERM: u32 = 0;
 const HEADER_BYTES: usize = 1 + 4 + NONCE_BYTES;
 
-/// What precedes the ciphertext.
+/// The header that precedes the ciphertext.
 pub(super) struct Layout<'a> {
     pub(super) term: u32,
     pub(super) nonce: &'a [u8; NONCE_BYTES],
 }
 
 impl<'a> Layout<'a> {
-    /// A buffer that begins with the header, with room for the rest.
+    /// Returns a buffer that contains the header and has capacity for the ciphertext.
     pub(super) fn start(&self, plaintext_bytes: usize) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEADER_BYTES + plaintext_bytes + TAG_BYTES);
         out.push(FORMAT);
@@ -39,7 +39,7 @@ impl<'a> Layout<'a> {
         out
     }
 
-    /// Header and ciphertext; `None` for a layout that this build doesn't know.
+    /// Splits a value into header and ciphertext. Returns `None` for an unknown layout.
     pub(super) fn parse(sealed: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let (&format, rest) = sealed.split_first()?;
         let (term, rest) = rest.split_first_chunk::<4>()?;
@@ -53,33 +53,33 @@ impl<'a> Layout<'a> {
         ))
     }
 
-    /// The same, for what the root key sealed: nothing in the header is left unchecked.
+    /// Like [`Self::parse`], but requires the root term, so that every header byte is verified.
     pub(super) fn parse_root(sealed: &'a [u8]) -> Option<(Self, &'a [u8])> {
         Self::parse(sealed).filter(|(layout, _)| layout.term == ROOT_TERM)
     }
 }
 
-/// Why a value could not be sealed or opened.
+/// An error from encrypting or decrypting a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BarrierError {
-    /// Changed, moved, or sealed by someone else.
+    /// The value was modified, moved, or encrypted with another key.
     #[error("the value could not be authenticated")]
     Forged,
-    /// Not a sealed value of a format that this build reads.
-    #[error("the value has a layout that this build does not read")]
+    /// The value is not in a format that this build can read.
+    #[error("the encrypted value has a format that this build does not support")]
     Layout,
-    /// Sealed under a term that this keyring doesn't hold: the keyring is behind.
-    #[error("the value is sealed under term {0}, which the keyring does not hold")]
+    /// The value's key term is not in the keyring, which is therefore out of date.
+    #[error("the value is encrypted with key term {0}, which is not in the keyring")]
     UnknownTerm(u32),
-    /// Over the bound.
-    #[error("a value has at most {SEALED_VALUE_BYTES_MAX} bytes")]
+    /// The plaintext exceeds the size limit.
+    #[error("the value exceeds the limit of {SEALED_VALUE_BYTES_MAX} bytes")]
     TooLarge,
-    /// A key was not accepted.
-    #[error("a key of the keyring is not usable")]
+    /// The cipher rejected a key.
+    #[error("the keyring contains an unusable key")]
     Key,
 }
 
-/// A keyring ready for use: seals, opens, hashes.
+/// Encrypts values, decrypts values and hashes names with a keyring's keys.
 pub struct Barrier {
     keys: BTreeMap<u32, AeadKey>,
     term: u32,
@@ -91,7 +91,7 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    /// Makes the keys of a keyring ready.
+    /// Initializes the ciphers and HMAC keys from `keyring`.
     pub fn new(keyring: &Keyring) -> Result<Self, BarrierError> {
         let mut keys = BTreeMap::new();
         for (term, key) in keyring.barrier_keys() {
@@ -111,12 +111,12 @@ impl Barrier {
         })
     }
 
-    /// The term that seals.
+    /// Returns the key term used for new writes.
     pub fn term(&self) -> u32 {
         self.term
     }
 
-    /// Seals `plaintext` for the place `storage_key`.
+    /// Encrypts `plaintext` and binds it to `storage_key`.
     pub fn seal(
         &self,
         storage_key: &[u8],
@@ -126,7 +126,8 @@ impl Barrier {
         self.seal_under(self.term, storage_key, plaintext, random)
     }
 
-    /// The same with the key of a term of before: for what nodes that are behind must read.
+    /// Like [`Self::seal`], but uses the key of `term`, so that nodes with an older keyring can
+    /// read the value.
     pub fn seal_under(
         &self,
         term: u32,
@@ -150,7 +151,7 @@ impl Barrier {
         Ok(out)
     }
 
-    /// Opens what was sealed for the place `storage_key`.
+    /// Decrypts a value that was encrypted for `storage_key`.
     pub fn open(
         &self,
         storage_key: &[u8],
@@ -165,43 +166,43 @@ impl Barrier {
             .map_err(|_| BarrierError::Forged)
     }
 
-    /// The hash of a name below its parent.
+    /// Returns the hash of `segment` under `parent`.
     pub fn name_hash(&self, parent: &NameHash, segment: &str) -> NameHash {
         self.names.name(parent, segment)
     }
 
-    /// The hashes of names, each below the one before.
+    /// Returns the hash chain of a path's segments.
     pub fn name_chain<'n>(&self, names: impl Iterator<Item = &'n str>) -> NameChain {
         NameChain::hash(&self.names, names)
     }
 
-    /// The hash of a token id.
+    /// Returns the hash of a token ID.
     pub fn token_hash(&self, id: &TokenId) -> TokenHash {
         self.tokens.token(id)
     }
 
-    /// The hash of an accessor.
+    /// Returns the hash of an accessor.
     pub fn accessor_hash(&self, accessor: &Accessor) -> AccessorHash {
         self.tokens.accessor(accessor)
     }
 
-    /// The key of batch tokens.
+    /// Returns the key that encrypts batch tokens.
     pub fn batch(&self) -> &BatchKey {
         &self.batch
     }
 
-    /// The key by which the audit device of this name hashes.
+    /// Derives the HMAC key of the named audit device.
     pub fn audit_key(&self, device: &str) -> AuditKey {
         AuditKey::new(&self.audit.hash(Domain::AuditDevice, &[device.as_bytes()]))
     }
 
-    /// What the lease id of a token ends with: nobody computes it without the key, and it tells
-    /// neither the token nor its accessor.
+    /// Returns the hash that ends a token's lease ID. It cannot be computed without the key, and
+    /// reveals neither the token nor its accessor.
     pub fn token_lease_hash(&self, token: &TokenHash) -> NameHash {
         self.tokens.token_lease(token)
     }
 
-    /// The hash of a request id.
+    /// Returns the hash of a caller's request ID.
     pub fn request_hash(&self, caller: &TokenHash, request_id: &str) -> RequestHash {
         RequestHash(
             self.dedupe
@@ -209,7 +210,7 @@ impl Barrier {
         )
     }
 
-    /// What a request id is bound to: the method, and the body as it was sent.
+    /// Returns the fingerprint that binds a request ID to its method and raw body.
     pub fn request_fingerprint(&self, caller: &TokenHash, method: &str, body: &[u8]) -> [u8; 32] {
         self.dedupe
             .hash(Domain::Fingerprint, &[&caller.0, method.as_bytes(), body])
@@ -255,7 +256,7 @@ mod tests {
         let new = after.seal(b"k", b"v", &mut random).unwrap();
         assert!(after.open(b"k", &old).is_ok());
         assert_eq!(before.open(b"k", &new), Err(BarrierError::UnknownTerm(2)));
-        // A value can't pass for one of another term.
+        // Changing the term in the header fails authentication.
         let mut forged = old.clone();
         forged[4] = 2;
         assert_eq!(after.open(b"k", &forged), Err(BarrierError::Forged));

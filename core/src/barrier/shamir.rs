@@ -1,9 +1,9 @@
-//! Shamir's secret sharing over GF(2^8), polynomial 0x11B, in constant time and without
-//! lookup tables: neither the secret nor the shares choose a branch or an address.
+//! Shamir's secret sharing over GF(2^8) with polynomial 0x11B. It runs in constant time and uses no
+//! lookup tables: no branch or memory address depends on the secret or the shares.
 //!
-//! A share is the values of all polynomials at its x, followed by x itself (the layout of
-//! Vault). Coefficients may be zero: leaving them out would make some shares say something
-//! about the secret. It never tells which share of a wrong set is wrong.
+//! As in Vault, a share is the value of each polynomial at x, followed by x. Coefficients may be
+//! zero, because excluding zero would leak information about the secret. Combining never reveals
+//! which share is wrong.
 
 use subtle::{Choice, ConstantTimeEq};
 use zeroize::Zeroizing;
@@ -13,45 +13,45 @@ use crate::{
     types::Secret,
 };
 
-/// One share. A single share of a secret that isn't split is the secret.
+/// One share of a secret. With a share count of 1, it is the secret itself.
 pub type Share = Secret<Vec<u8>>;
 
-/// Why a secret can't be split that way.
+/// Invalid parameters for splitting a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SplitError {
-    /// No shares, or more shares needed than there are.
-    #[error("the threshold is at least 1 and at most the number of shares")]
+    /// The threshold is zero or exceeds the number of shares.
+    #[error("the threshold must be at least 1 and at most the number of shares")]
     Threshold,
-    /// Every single share would be the secret.
-    #[error("a threshold of 1 needs exactly 1 share")]
+    /// With a threshold of 1, every share would equal the secret.
+    #[error("a threshold of 1 requires exactly 1 share")]
     ThresholdOne,
-    /// Nothing to split.
-    #[error("an empty secret can't be split")]
+    /// The secret is empty.
+    #[error("cannot split an empty secret")]
     Empty,
 }
 
-/// Why shares can't be combined. A wrong share among right-looking ones isn't found here:
-/// the result is then another secret.
+/// The shares are malformed. A well-formed but wrong share is not detected here; it produces a
+/// different secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CombineError {
-    /// No shares, or too short ones.
+    /// There are no shares, or they are too short.
     #[error("a share is missing or too short")]
     Short,
-    /// Shares of different lengths.
+    /// The shares differ in length.
     #[error("the shares have different lengths")]
     Lengths,
-    /// The same x twice.
-    #[error("two shares are the same")]
+    /// Two shares have the same x coordinate.
+    #[error("duplicate shares were provided")]
     Duplicate,
-    /// An x that no share has.
-    #[error("a share has an impossible coordinate")]
+    /// A share's x coordinate is zero.
+    #[error("a share has an invalid x coordinate")]
     ZeroX,
-    /// More shares than can exist.
-    #[error("there are more shares than can exist")]
+    /// There are more than 255 shares.
+    #[error("too many shares: the maximum is 255")]
     TooMany,
 }
 
-/// Splits `secret` into `shares`, of which any `threshold` give it back and fewer tell
+/// Splits `secret` into `shares` shares. Any `threshold` of them reconstruct it, and fewer reveal
 /// nothing.
 pub fn split(
     secret: &[u8],
@@ -66,12 +66,12 @@ pub fn split(
     if shares == 1 {
         return Ok(vec![Secret::new(secret.to_vec())]);
     }
-    // Row by row: the coefficients of x^1, then of x^2 …, one for each byte of the secret.
+    // One row per power (x^1, x^2, ...), with one coefficient for each byte of the secret.
     let mut coefficients = Zeroizing::new(vec![0; secret.len() * (usize::from(threshold) - 1)]);
     random.fill(&mut coefficients);
     let xs = distinct_xs(usize::from(shares), random);
     let share = |x: u8| {
-        // The full length at once: growing would leave a copy behind.
+        // Allocate the full length now: reallocating would leave a copy in freed memory.
         let mut share = Vec::with_capacity(secret.len() + 1);
         share.resize(secret.len(), 0);
         // Horner's rule, from the highest power down.
@@ -90,7 +90,7 @@ pub fn split(
     Ok(xs.into_iter().map(share).collect())
 }
 
-/// Whether a secret can be split into so many shares with such a threshold.
+/// Checks that a share count and threshold are valid together.
 pub fn check_split(shares: u8, threshold: u8) -> Result<(), SplitError> {
     if threshold == 0 || threshold > shares {
         return Err(SplitError::Threshold);
@@ -101,8 +101,8 @@ pub fn check_split(shares: u8, threshold: u8) -> Result<(), SplitError> {
     Ok(())
 }
 
-/// The secret that these shares give: with all of them right and enough of them, the one
-/// that was split. A single share is taken as an unsplit secret.
+/// Reconstructs a secret. The result is correct only if every share is valid and the threshold is
+/// met. A single share is treated as the secret itself.
 pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
     let first = shares.first().ok_or(CombineError::Short)?.expose();
     if shares.len() > usize::from(u8::MAX) {
@@ -143,7 +143,7 @@ pub fn combine(shares: &[Share]) -> Result<Secret<Vec<u8>>, CombineError> {
     Ok(Secret::new(secret))
 }
 
-/// Compares all pairs, whatever it finds.
+/// Rejects zero and duplicate x coordinates. Always compares all pairs, to run in constant time.
 fn check_xs(xs: &[u8]) -> Result<(), CombineError> {
     let (mut zero, mut twice) = (Choice::from(0), Choice::from(0));
     for (i, x) in xs.iter().enumerate() {
@@ -161,7 +161,7 @@ fn check_xs(xs: &[u8]) -> Result<(), CombineError> {
     Ok(())
 }
 
-/// The Lagrange weight of share `i` at x = 0: the product of x_j / (x_j - x_i).
+/// Returns the Lagrange weight of share `i` at x = 0: the product of x_j / (x_j - x_i).
 fn weight_at_zero(xs: &[u8], i: usize) -> u8 {
     let mut weight = 1;
     for (j, &x) in xs.iter().enumerate() {
@@ -172,8 +172,8 @@ fn weight_at_zero(xs: &[u8], i: usize) -> u8 {
     weight
 }
 
-/// Distinct x from 1 to 255, in random order: which shares exist says nothing about how
-/// many there are.
+/// Returns `count` distinct random coordinates from 1 to 255, so that a share does not reveal how
+/// many shares exist.
 fn distinct_xs(count: usize, random: &mut dyn Random) -> Vec<u8> {
     let mut xs: Vec<u8> = (1..=u8::MAX).collect();
     for i in 0..count {
@@ -184,7 +184,7 @@ fn distinct_xs(count: usize, random: &mut dyn Random) -> Vec<u8> {
     xs
 }
 
-/// Multiplication in GF(2^8) modulo x^8 + x^4 + x^3 + x + 1, always eight steps.
+/// Multiplies in GF(2^8) modulo x^8 + x^4 + x^3 + x + 1. Always takes eight steps.
 fn mul(a: u8, b: u8) -> u8 {
     let (mut a, mut product) = (a, 0);
     for bit in 0..8 {
@@ -197,7 +197,7 @@ fn mul(a: u8, b: u8) -> u8 {
     product
 }
 
-/// The inverse, as a^254; 0 gives 0.
+/// Returns the multiplicative inverse, computed as a^254. Returns 0 for 0.
 fn inverse(a: u8) -> u8 {
     // 254 = 0b1111_1110: the product of a^2, a^4 … a^128.
     let mut power = a;
@@ -216,7 +216,7 @@ mod tests {
     use super::*;
     use crate::testing::TestRandom;
 
-    /// Multiplication as in a textbook: polynomials, then long division.
+    /// Textbook multiplication: a polynomial product followed by long division.
     fn naive_mul(a: u8, b: u8) -> u8 {
         let mut product: u16 = 0;
         for bit in 0..8 {
@@ -315,7 +315,7 @@ mod tests {
         assert_eq!(combine(&all).unwrap().expose(), b"k");
     }
 
-    /// Pearson's statistic against equal frequencies.
+    /// Returns Pearson's chi-square statistic against a uniform distribution.
     fn chi_square(counts: &[u64]) -> f64 {
         let expected = counts.iter().sum::<u64>() as f64 / counts.len() as f64;
         counts
@@ -324,12 +324,12 @@ mod tests {
             .sum()
     }
 
-    /// Fewer shares than the threshold look the same whatever the secret: each byte of
-    /// them is uniform, zero and the secret itself included, and so is every pair.
+    /// Below the threshold, shares are independent of the secret. Each byte is uniform (including
+    /// zero and the secret's own value), and so is each pair.
     #[test]
     fn shares_below_the_threshold_tell_nothing() {
-        // 255 degrees of freedom: mean 255, standard deviation 22.6. Six of them leave one
-        // chance in a billion.
+        // With 255 degrees of freedom, the mean is 255 and the standard deviation 22.6. Six
+        // standard deviations give about a one in a billion chance of a false failure.
         let bound = 255.0 + 6.0 * 22.6;
         let mut random = TestRandom::new(0x5eed);
         for secret in [0u8, 1, 0x53, 0xff] {
@@ -351,8 +351,8 @@ mod tests {
         }
     }
 
-    /// The statistic must catch what it is there for: coefficients that are never zero,
-    /// a flaw that real libraries had.
+    /// Checks the statistic itself: it must detect coefficients that are never zero, a flaw that
+    /// real libraries have had.
     #[test]
     fn the_statistic_catches_missing_zero_coefficients() {
         let mut random = TestRandom::new(0xbad);

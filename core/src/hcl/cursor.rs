@@ -1,4 +1,4 @@
-//! A place in a text that moves forward and knows its line and column.
+//! A forward-only cursor over source text that tracks its line and column.
 
 use super::tree::Position;
 
@@ -27,7 +27,7 @@ impl<'t> Cursor<'t> {
         self.rest.chars().next()
     }
 
-    /// Takes so many bytes, or all that is left if they don't end a character.
+    /// Consumes `bytes` bytes, or all remaining input if that is not a character boundary.
     pub fn take(&mut self, bytes: usize) -> &'t str {
         let (taken, rest) = self.rest.split_at_checked(bytes).unwrap_or((self.rest, ""));
         self.rest = rest;
@@ -48,7 +48,7 @@ impl<'t> Cursor<'t> {
         Some(next)
     }
 
-    /// Takes this text if it comes next.
+    /// Consumes `text` if the remaining input starts with it.
     pub fn eat(&mut self, text: &str) -> bool {
         let found = self.rest.starts_with(text);
         if found {
@@ -66,14 +66,14 @@ impl<'t> Cursor<'t> {
         self.take_while(|c| matches!(c, ' ' | '\t' | '\r' | '\n'));
     }
 
-    /// What was read since the rest was `start`.
+    /// Returns the text consumed since [`Self::rest`] returned `start`.
     pub fn since(&self, start: &'t str) -> &'t str {
         start
             .get(..start.len().saturating_sub(self.rest.len()))
             .unwrap_or(start)
     }
 
-    /// The number that the next so many digits of a base make.
+    /// Consumes exactly `count` digits and parses them in `base`.
     pub fn digits(&mut self, count: usize, base: u32) -> Option<u32> {
         let digits = self.rest.get(..count)?;
         if !digits.chars().all(|c| c.is_digit(base)) {

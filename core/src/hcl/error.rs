@@ -1,35 +1,35 @@
-//! What is wrong with the syntax of a text, and where. Nothing here repeats the text.
+//! Syntax errors and their positions. Messages never quote the source text.
 
 use std::fmt;
 
 use super::tree::Position;
 use crate::types::limits::HCL_NESTING_MAX;
 
-/// A mistake and its place.
+/// A syntax error and its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyntaxError {
-    /// Where it is.
+    /// The position of the error.
     pub at: Position,
-    /// What it is.
+    /// The kind of error.
     pub kind: SyntaxErrorKind,
 }
 
-/// A kind of mistake.
+/// The kind of a syntax error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SyntaxErrorKind {
-    /// Something else should stand there.
+    /// A different token was expected.
     #[error("expected {0}")]
     Expected(&'static str),
-    /// A string, a comment or a here-document that has no end.
-    #[error("{0} doesn't end")]
+    /// A string, comment or heredoc is not terminated.
+    #[error("unterminated {0}")]
     Unterminated(&'static str),
-    /// A character that can't stand there, and what to do.
+    /// An unexpected character. The message suggests a fix.
     #[error("{0}")]
     Character(&'static str),
-    /// An escape that isn't known.
-    #[error("unknown escape in a string: a backslash is written \\\\")]
+    /// An unknown escape sequence.
+    #[error("unknown escape sequence in a string; write a backslash as \\\\")]
     Escape,
-    /// Over [`HCL_NESTING_MAX`].
+    /// The nesting exceeds [`HCL_NESTING_MAX`].
     #[error("nested more than {HCL_NESTING_MAX} levels deep")]
     TooDeep,
 }
@@ -39,19 +39,21 @@ impl SyntaxErrorKind {
         SyntaxError { at, kind: self }
     }
 
-    /// For a character that begins nothing: editors and web pages put some in place of others.
+    /// Returns the error for a character that cannot start a token. Editors and web pages often
+    /// substitute look-alike characters, so those get specific hints.
     pub(super) const fn of_character(c: char) -> Self {
         Self::Character(match c {
             '\u{201c}' | '\u{201d}' | '\u{201e}' | '\u{ab}' | '\u{bb}' | '\u{2018}'
-            | '\u{2019}' => "this is a typographic quote: write \"",
-            '\'' | '`' => "text stands in double quotes: write \"",
-            '\u{a0}' | '\u{2007}' | '\u{202f}' => "this is a no-break space: write an ordinary one",
-            '\u{200b}' | '\u{feff}' | '\u{2060}' => "an invisible character stands here: delete it",
-            '\u{2010}'..='\u{2015}' | '\u{2212}' => "this is a typographic dash: write -",
-            '\0' => "a NUL character stands here: is this a text in UTF-8?",
-            ':' => "\"=\" stands between a key and its value, unless all of the text is JSON",
-            ';' => "nothing stands between two attributes but a line end, a space or a comma",
-            _ => "this character can't stand here",
+            | '\u{2019}' => "unexpected typographic quote; use \"",
+            '\'' | '`' => "strings must be in double quotes; use \"",
+            '\u{a0}' | '\u{2007}' | '\u{202f}' => "unexpected no-break space; use a regular space",
+            '\u{200b}' | '\u{feff}' | '\u{2060}' => "unexpected invisible character; delete it",
+            '\u{2010}'..='\u{2015}' | '\u{2212}' => "unexpected typographic dash; use -",
+            '\0' => "unexpected NUL character; check that the text is encoded as UTF-8",
+            ':' => "unexpected \":\"; use \"=\" between a key and its value, unless the whole \
+                 document is JSON",
+            ';' => "unexpected \";\"; separate attributes with a newline, a space or a comma",
+            _ => "unexpected character",
         })
     }
 }

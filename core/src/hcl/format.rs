@@ -1,13 +1,15 @@
-//! The canonical form of a text in HCL. It changes spaces, line breaks and commas; never a word, a
-//! comment or what the text means.
+//! Formats HCL canonically. It changes only whitespace and commas, never a word, a comment or the
+//! meaning.
 
 use super::tree::{Comment, Document, Element, Item, Node, NodeKind};
 
 const INDENT: &str = "  ";
 
-/// The canonical form: one attribute on a line, two spaces of indent, one empty line between items at
-/// the top and at most one within. Comments stay; one in the middle of an item moves before it. The
-/// form of a form is itself. It is for HCL: JSON has strings that HCL can't read.
+/// Returns `document` in canonical form: one attribute per line, two-space indentation, one blank
+/// line between top-level items and at most one between nested items.
+///
+/// Comments are preserved; a comment in the middle of an item moves before it. Formatting is
+/// idempotent. Use it only for HCL input, because some JSON strings are not valid HCL.
 pub fn format(document: &Document) -> String {
     let mut printer = Printer {
         out: String::new(),
@@ -41,7 +43,7 @@ impl Printer {
         }
     }
 
-    /// Ends a line with the comments behind what stands on it.
+    /// Writes the trailing comments and ends the line.
     fn line_end(&mut self, behind: &[Comment]) {
         for comment in behind {
             self.out.push(' ');
@@ -53,7 +55,8 @@ impl Printer {
     fn items(&mut self, items: &[Item], comments: &[Comment]) {
         for (at, item) in items.iter().enumerate() {
             let (first, notes) = (at == 0, &item.notes);
-            // Rules stand apart; within one, only what its writer set apart.
+            // Top-level items are always separated by a blank line. Nested items keep the author's
+            // spacing.
             let apart = self.depth == 0;
             self.comments(&notes.before, first, apart);
             let begins = notes.before.is_empty();
@@ -73,7 +76,7 @@ impl Printer {
             self.out.push(' ');
             self.out.push_str(&label.raw);
         }
-        // `a {}` and `a = {}` mean the same; without a label the second is written.
+        // `a {}` and `a = {}` are equivalent. Unlabeled blocks use the second form.
         let rule = !item.labels.is_empty();
         self.out.push_str(if rule { " " } else { " = " });
         self.node(&item.node);
@@ -81,7 +84,7 @@ impl Printer {
 
     fn node(&mut self, node: &Node) {
         match &node.kind {
-            // HCL has no null; a tree that was read from it has none.
+            // HCL has no null, so this occurs only in trees parsed from JSON.
             NodeKind::Null => {}
             NodeKind::Bool(value) => self.out.push_str(if *value { "true" } else { "false" }),
             NodeKind::Number(raw) => self.out.push_str(raw),
@@ -101,7 +104,7 @@ impl Printer {
         }
     }
 
-    /// On one line, unless a comment stands in it.
+    /// Writes a list, on one line unless it contains a comment or a heredoc.
     fn list(&mut self, elements: &[Element], comments: &[Comment]) {
         if comments.is_empty() && elements.iter().all(is_bare) {
             self.out.push('[');

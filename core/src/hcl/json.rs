@@ -1,5 +1,5 @@
-//! JSON into the same tree as HCL; a key that stands twice stays twice. Its recursion is
-//! bounded by [`HCL_NESTING_MAX`].
+//! Parses JSON into the same tree as HCL. Duplicate keys are preserved. Recursion is bounded by
+//! [`HCL_NESTING_MAX`].
 
 use super::cursor::Cursor;
 use super::error::{SyntaxError, SyntaxErrorKind as Kind};
@@ -17,7 +17,7 @@ pub(super) fn read(text: &str) -> Result<Document, SyntaxError> {
             items,
             comments: Vec::new(),
         }),
-        (NodeKind::Object(..), Some(_)) => Err(parser.expected("the end")),
+        (NodeKind::Object(..), Some(_)) => Err(parser.expected("end of input")),
         _ => Err(parser.expected("an object")),
     }
 }
@@ -31,7 +31,7 @@ impl Parser<'_> {
         Kind::Expected(what).at(self.cursor.at())
     }
 
-    /// The next character that isn't space, without taking it.
+    /// Skips whitespace and returns the next character without consuming it.
     fn peek(&mut self) -> Option<char> {
         self.cursor.skip_space();
         self.cursor.peek()
@@ -61,7 +61,7 @@ impl Parser<'_> {
         Ok(Node { at, kind })
     }
 
-    /// A comma behind the last item is let pass, as by Vault and OpenBao.
+    /// Parses an object. Like Vault and OpenBao, accepts a trailing comma.
     fn object(&mut self, depth: usize) -> Result<Vec<Item>, SyntaxError> {
         self.cursor.next();
         let mut items = Vec::new();
@@ -107,7 +107,7 @@ impl Parser<'_> {
         let text = self.cursor.take_while(part);
         let digits = text.strip_prefix('-').unwrap_or(text);
         let mut bytes = digits.bytes();
-        // HCL's other bases, which JSON doesn't know.
+        // Reject HCL's octal and hexadecimal forms, which are not valid JSON.
         let based = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'x' | b'X');
         if bytes.next() == Some(b'0') && bytes.next().is_some_and(based) || number(text).is_none() {
             return Err(wrong);
@@ -138,12 +138,12 @@ impl Parser<'_> {
         loop {
             let here = self.cursor.at();
             match self.cursor.next() {
-                None | Some('\n') => return Err(Kind::Unterminated("a string").at(at)),
+                None | Some('\n') => return Err(Kind::Unterminated("string").at(at)),
                 Some('"') => break,
                 Some('\\') => text.push(self.escape()?),
                 Some(c @ '\0'..='\x1f') if c != '\t' => {
                     return Err(
-                        Kind::Character("a control character stands here: escape it").at(here),
+                        Kind::Character("unexpected control character; escape it").at(here),
                     );
                 }
                 Some(c) => text.push(c),
@@ -168,7 +168,7 @@ impl Parser<'_> {
         found.ok_or(bad)
     }
 
-    /// Four hexadecimal digits, or two times four for what lies beyond them.
+    /// Parses the four hexadecimal digits of a `\u` escape, or a surrogate pair of two escapes.
     fn unicode(&mut self) -> Option<char> {
         let first = self.cursor.digits(4, 16)?;
         if !(0xd800..0xdc00).contains(&first) {

@@ -1,4 +1,4 @@
-//! HCL into tokens, with the comments that stand before each. Never recursive.
+//! Splits HCL into tokens and attaches the preceding comments to each. Does not recurse.
 
 use super::cursor::Cursor;
 use super::error::{SyntaxError, SyntaxErrorKind as Kind};
@@ -25,7 +25,7 @@ pub(super) struct Token {
 
 pub(super) struct Lexer<'t> {
     cursor: Cursor<'t>,
-    /// The line on which the last token or comment ended; `None` before the first.
+    /// The line on which the previous token or comment ended. `None` at the start of the input.
     ended: Option<u32>,
 }
 
@@ -43,7 +43,7 @@ impl<'t> Lexer<'t> {
             self.cursor.skip_space();
             match self.comment()? {
                 Some(mut comment) => {
-                    // Behind a comment that stands alone, nothing is behind a token.
+                    // After a comment on its own line, no later comment trails the previous token.
                     comment.same_line &= comments.last().is_none_or(|last| last.same_line);
                     comments.push(comment);
                 }
@@ -72,10 +72,10 @@ impl<'t> Lexer<'t> {
         let rest = self.cursor.rest();
         let text = if rest.starts_with('#') || rest.starts_with("//") {
             let text = self.cursor.take_while(|c| c != '\n').trim_end();
-            // With line ends of another kind, all that follows would be a comment.
+            // With CR-only line endings, the rest of the file would silently become a comment.
             if text.contains('\r') {
                 let advice =
-                    "a line ends in a carriage return alone: save the file with LF or CRLF";
+                    "unsupported CR line ending; save the file with LF or CRLF line endings";
                 return Err(Kind::Character(advice).at(at));
             }
             text
@@ -83,7 +83,7 @@ impl<'t> Lexer<'t> {
             let inside = rest.get(2..).unwrap_or_default();
             match inside.find("*/") {
                 Some(end) => self.cursor.take(end + 4),
-                None => return Err(Kind::Unterminated("a comment").at(at)),
+                None => return Err(Kind::Unterminated("comment").at(at)),
             }
         } else {
             return Ok(None);
@@ -112,7 +112,7 @@ impl<'t> Lexer<'t> {
                 let part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+');
                 let text = self.cursor.take_while(part);
                 if number(text).is_none() {
-                    let kind = Kind::Expected("a number (all else stands in double quotes)");
+                    let kind = Kind::Expected("a number (other values must be in double quotes)");
                     return Err(kind.at(at));
                 }
                 Ok(TokenKind::Number(text.to_owned()))
@@ -131,10 +131,10 @@ impl<'t> Lexer<'t> {
         }
     }
 
-    /// A string in quotes, on one line.
+    /// Lexes a quoted, single-line string.
     fn text(&mut self) -> Result<Word, SyntaxError> {
         let (at, start) = (self.cursor.at(), self.cursor.rest());
-        let unterminated = || Kind::Unterminated("a string").at(at);
+        let unterminated = || Kind::Unterminated("string").at(at);
         self.cursor.take(1);
         let mut text = String::new();
         loop {
@@ -153,8 +153,8 @@ impl<'t> Lexer<'t> {
         Ok(Word { text, raw, at })
     }
 
-    /// `${…}` is for other programs to fill: what is in it stays as it is, quotes, escapes and line
-    /// ends too.
+    /// Copies a `${...}` interpolation verbatim, including quotes, escapes and newlines. Other
+    /// programs expand it.
     fn braces(&mut self, text: &mut String) -> Option<()> {
         let mut open = 0_usize;
         loop {
@@ -175,7 +175,7 @@ impl<'t> Lexer<'t> {
             let code = cursor.digits(count, base).and_then(char::from_u32);
             code.ok_or(bad)
         };
-        // Of a byte that isn't ASCII no text is made.
+        // A non-ASCII byte escape would not be valid UTF-8.
         let ascii = |c: char| Some(c).filter(char::is_ascii).ok_or(bad);
         if self.cursor.peek().is_some_and(|c| c.is_digit(8)) {
             return digits(&mut self.cursor, 3, 8).and_then(ascii);
@@ -196,8 +196,8 @@ impl<'t> Lexer<'t> {
         }
     }
 
-    /// The lines between `<<END` and `END`, each with its line end. With `<<-END` they lose the
-    /// indentation of the last line, if all of them have it.
+    /// Lexes the lines between `<<END` and `END`, keeping their newlines. `<<-END` strips the
+    /// closing line's indentation if every line has it.
     fn heredoc(&mut self) -> Result<Word, SyntaxError> {
         let (at, start) = (self.cursor.at(), self.cursor.rest());
         self.cursor.take(2);
@@ -205,7 +205,7 @@ impl<'t> Lexer<'t> {
         let mark = self.cursor.take_while(|c| c == '_' || c.is_alphanumeric());
         let line_end = self.cursor.eat("\n") || self.cursor.eat("\r\n");
         if mark.is_empty() || !line_end {
-            let kind = Kind::Expected("a word behind \"<<\", and then the end of the line");
+            let kind = Kind::Expected("a delimiter after \"<<\", followed by a newline");
             return Err(kind.at(at));
         }
         let mut lines: Vec<&str> = Vec::new();
@@ -217,7 +217,7 @@ impl<'t> Lexer<'t> {
                 break indentation;
             }
             if !self.cursor.eat("\n") {
-                return Err(Kind::Unterminated("a here-document").at(at));
+                return Err(Kind::Unterminated("heredoc").at(at));
             }
             lines.push(line);
         };

@@ -1,6 +1,8 @@
-//! HCL as Vault and OpenBao read it (version 1, where a line may hold several attributes), and JSON,
-//! which means the same: one tree for configurations and policies. It knows syntax and no key; each
-//! thing knows where it stands. No content of a text shows in a `Debug`: there is none.
+//! Parses HCL version 1, as Vault and OpenBao accept it (a line may hold several attributes), and
+//! the equivalent JSON. Both produce the same syntax tree, which configurations and policies share.
+//!
+//! This module handles only syntax, and every node records its source position. Tree types do not
+//! implement `Debug`, so source text cannot leak into logs.
 
 mod cursor;
 mod error;
@@ -19,11 +21,11 @@ pub use format::format;
 pub use number::{Scalar, number};
 pub use tree::{Block, Comment, Document, Element, Item, Node, NodeKind, Notes, Position, Word};
 
-/// Reads a text: JSON if it begins with `{`, else HCL. What editors leave around a text is no part
-/// of it: a byte order mark before, NUL and Ctrl-Z characters behind.
+/// Parses `text` as JSON if it starts with `{`, and otherwise as HCL. Ignores a leading byte order
+/// mark and trailing NUL or Ctrl-Z characters, which some editors add.
 ///
 /// # Errors
-/// The syntax is wrong, with the place.
+/// Returns the first syntax error and its position.
 pub fn read(text: &str) -> Result<Document, SyntaxError> {
     let text = bare(text);
     if is_json(text) {
@@ -33,7 +35,7 @@ pub fn read(text: &str) -> Result<Document, SyntaxError> {
     }
 }
 
-/// Whether [`read`] takes a text for JSON.
+/// Returns whether [`read`] would parse `text` as JSON.
 pub fn is_json(text: &str) -> bool {
     bare(text).trim_start().starts_with('{')
 }

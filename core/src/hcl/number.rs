@@ -1,15 +1,16 @@
-//! Numbers as both forms write them.
+//! Parses number literals in HCL and JSON.
 
-/// What a number is worth.
+/// The value of a number literal.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scalar {
-    /// A whole number.
+    /// An integer.
     Whole(i128),
-    /// Any other, finite.
+    /// A finite floating-point number.
     Float(f64),
 }
 
-/// Reads a number: `12`, `-3`, `0x1F`, `017` (octal), `1.5`, `2e3`. `None` for anything else.
+/// Parses a number such as `12`, `-3`, `0x1F`, `017` (octal), `1.5` or `2e3`. Returns `None` for
+/// anything else.
 pub fn number(text: &str) -> Option<Scalar> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -42,7 +43,7 @@ fn all_digits(text: &str) -> bool {
 }
 
 fn unsigned(digits: &str, base: u32) -> Option<i128> {
-    // No second sign.
+    // `from_str_radix` would accept a second sign.
     let good = !digits.is_empty() && digits.chars().all(|c| c.is_digit(base));
     good.then(|| i128::from_str_radix(digits, base).ok())
         .flatten()

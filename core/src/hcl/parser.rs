@@ -1,4 +1,4 @@
-//! HCL tokens into a tree. Its recursion is bounded by [`HCL_NESTING_MAX`].
+//! Parses HCL tokens into a tree. Recursion is bounded by [`HCL_NESTING_MAX`].
 
 use super::error::{SyntaxError, SyntaxErrorKind as Kind};
 use super::lexer::{Lexer, Token, TokenKind};
@@ -16,8 +16,8 @@ pub(super) fn read(text: &str) -> Result<Document, SyntaxError> {
     }
 }
 
-/// For a word where a value should be.
-const UNQUOTED: Kind = Kind::Expected("a value: text stands in double quotes");
+/// The error for a bare word in the position of a value.
+const UNQUOTED: Kind = Kind::Expected("a value (strings must be in double quotes)");
 
 struct Parser<'t> {
     lexer: Lexer<'t>,
@@ -38,12 +38,12 @@ impl Parser<'_> {
         matches!(self.token.kind, TokenKind::Mark(found) if found == mark)
     }
 
-    /// Comments that stand within an item go before it.
+    /// Moves comments from the middle of an item to before it.
     fn gather(&mut self, notes: &mut Notes) {
         notes.before.append(&mut self.token.comments);
     }
 
-    /// Items up to a `}` or the end, which stays.
+    /// Parses items up to a `}` or the end of input, which it does not consume.
     fn items(&mut self, depth: usize) -> Result<(Vec<Item>, Vec<Comment>), SyntaxError> {
         let mut items: Vec<Item> = Vec::new();
         loop {
@@ -61,7 +61,8 @@ impl Parser<'_> {
         }
     }
 
-    /// What stands before the next thing: comments on the line of the last one are its own.
+    /// Collects the comments before the next item or element. Comments on the previous one's last
+    /// line are attached to that one instead.
     fn begin(&mut self, last: Option<&mut Notes>) -> Notes {
         let mut before = std::mem::take(&mut self.token.comments);
         if let Some(last) = last {

@@ -1,8 +1,8 @@
-//! What each form can write, and what is refused with which words.
+//! Tests of the accepted HCL and JSON syntax, and of error messages.
 
 use super::*;
 
-/// The tree in one line, without places and comments.
+/// Renders the parsed tree on one line, without positions or comments.
 fn shape(text: &str) -> String {
     match read(text) {
         Ok(document) => items(&document.items),
@@ -145,33 +145,33 @@ fn mistakes_have_a_place_and_say_what_to_do() {
     for (text, expected) in [
         (
             "a = 1\n  b ? 2",
-            "line 2, column 5: this character can't stand here",
+            "line 2, column 5: unexpected character",
         ),
         (
             "a = \u{201c}x\u{201d}",
-            "line 1, column 5: this is a typographic quote: write \"",
+            "line 1, column 5: unexpected typographic quote; use \"",
         ),
         (
             "a = 'x'",
-            "line 1, column 5: text stands in double quotes: write \"",
+            "line 1, column 5: strings must be in double quotes; use \"",
         ),
-        ("a\u{a0}= 1", "line 1, column 2: this is a no-break space"),
+        ("a\u{a0}= 1", "line 1, column 2: unexpected no-break space"),
         (
             "a: 1",
-            "line 1, column 2: \"=\" stands between a key and its value",
+            "line 1, column 2: unexpected \":\"; use \"=\" between a key and its value",
         ),
         (
             "a = 1;",
-            "line 1, column 6: nothing stands between two attributes",
+            "line 1, column 6: unexpected \";\"; separate attributes",
         ),
-        ("a\0 = 1", "line 1, column 2: a NUL character"),
+        ("a\0 = 1", "line 1, column 2: unexpected NUL character"),
         (
             "a = x",
-            "line 1, column 5: expected a value: text stands in double quotes",
+            "line 1, column 5: expected a value (strings must be in double quotes)",
         ),
         (
             "a = 10s",
-            "line 1, column 5: expected a number (all else stands in double quotes)",
+            "line 1, column 5: expected a number (other values must be in double quotes)",
         ),
         ("a = 08", "line 1, column 5: expected a number"),
         ("a = 0x", "line 1, column 5: expected a number"),
@@ -181,32 +181,32 @@ fn mistakes_have_a_place_and_say_what_to_do() {
         ("a = \"\u{e4}\" }", "line 1, column 9: expected a key"),
         ("a = {", "line 1, column 6: expected \"}\""),
         ("a = [1 2]", "line 1, column 8: expected \",\" or \"]\""),
-        ("a = \"x\nb = 1", "line 1, column 5: a string doesn't end"),
+        ("a = \"x\nb = 1", "line 1, column 5: unterminated string"),
         (
             "a = \"${x\" b = 1",
-            "line 1, column 5: a string doesn't end",
+            "line 1, column 5: unterminated string",
         ),
         (
             "a = \"C:\\data\"",
-            "line 1, column 9: unknown escape in a string: a backslash is written \\\\",
+            "line 1, column 9: unknown escape sequence in a string; write a backslash as \\\\",
         ),
         ("a = \"\\xff\"", "line 1, column 7: unknown escape"),
         (
             "a = <<E\nx",
-            "line 1, column 5: a here-document doesn't end",
+            "line 1, column 5: unterminated heredoc",
         ),
         (
             "a = <<E x\nE",
-            "line 1, column 5: expected a word behind \"<<\"",
+            "line 1, column 5: expected a delimiter after \"<<\"",
         ),
         (
             "a = << \n",
-            "line 1, column 5: expected a word behind \"<<\"",
+            "line 1, column 5: expected a delimiter after \"<<\"",
         ),
-        ("/* a", "line 1, column 1: a comment doesn't end"),
+        ("/* a", "line 1, column 1: unterminated comment"),
         (
             "# one\ra = 1",
-            "line 1, column 1: a line ends in a carriage return alone",
+            "line 1, column 1: unsupported CR line ending",
         ),
         (
             "{\n \"a\": 1\n \"b\"}",
@@ -214,11 +214,11 @@ fn mistakes_have_a_place_and_say_what_to_do() {
         ),
         (
             "{\"a\": \u{201c}x\u{201d}}",
-            "line 1, column 7: this is a typographic quote",
+            "line 1, column 7: unexpected typographic quote",
         ),
         ("{\"a\": 0x10}", "line 1, column 7: expected a number"),
         ("{\"a\": 010}", "line 1, column 7: expected a number"),
-        ("{\"a\": 1} b", "line 1, column 10: expected the end"),
+        ("{\"a\": 1} b", "line 1, column 10: expected end of input"),
         (
             "{a: 1}",
             "line 1, column 2: expected a key in double quotes",

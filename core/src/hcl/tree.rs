@@ -1,15 +1,16 @@
-//! What HCL and JSON have in common: nested items with their places, and comments for the formatter.
+//! The syntax tree shared by HCL and JSON: nested items with their positions, and comments for the
+//! formatter.
 
 use std::fmt;
 
 use super::error::{SyntaxError, SyntaxErrorKind};
 
-/// Where something stands in a text.
+/// A position in source text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// The line, from 1 on.
+    /// The line number, starting at 1.
     pub line: u32,
-    /// The character in its line, from 1 on.
+    /// The column in characters, starting at 1.
     pub column: u32,
 }
 
@@ -19,56 +20,56 @@ impl fmt::Display for Position {
     }
 }
 
-/// A text that was read.
+/// A parsed document.
 pub struct Document {
-    /// Its items, in their order. A key that stands twice is there twice.
+    /// The top-level items in source order, including duplicate keys.
     pub items: Vec<Item>,
-    /// The comments behind the last item.
+    /// The comments after the last item.
     pub comments: Vec<Comment>,
 }
 
-/// A comment as it was written, without spaces behind it.
+/// A comment as written, without trailing whitespace.
 pub struct Comment {
-    /// With its marks.
+    /// The text, including the comment markers.
     pub text: String,
-    /// It follows something on its line.
+    /// Whether the comment follows a token on the same line.
     pub same_line: bool,
-    /// An empty line stands before it.
+    /// Whether a blank line precedes the comment.
     pub blank_before: bool,
 }
 
-/// A key, or a string.
+/// An identifier or a string.
 pub struct Word {
-    /// What it says.
+    /// The decoded text.
     pub text: String,
-    /// How it was written.
+    /// The source text, with quotes and escapes.
     pub raw: String,
-    /// Where it begins.
+    /// The start position.
     pub at: Position,
 }
 
 /// `key = value`, or `key "label" { … }`.
 pub struct Item {
-    /// What stands first.
+    /// The key.
     pub key: Word,
-    /// What stands between key and block, in HCL.
+    /// The labels between the key and the block. Always empty in JSON.
     pub labels: Vec<Word>,
-    /// The value, or the block as an object.
+    /// The value. A block is represented as an object.
     pub node: Node,
-    /// Its comments.
+    /// The surrounding comments and spacing.
     pub notes: Notes,
 }
 
-/// A value and its place.
+/// A value and its position.
 pub struct Node {
-    /// Where it begins.
+    /// The start position.
     pub at: Position,
-    /// What it is.
+    /// The value.
     pub kind: NodeKind,
 }
 
 impl Node {
-    /// Whether nothing can follow on the line where it ends: that is the end of a here-document.
+    /// Returns whether the node is a heredoc, after which nothing may follow on the same line.
     pub(super) fn ends_line(&self) -> bool {
         matches!(&self.kind, NodeKind::Text(word) if word.raw.starts_with("<<"))
     }
@@ -80,13 +81,13 @@ pub enum NodeKind {
     Null,
     /// `true` or `false`.
     Bool(bool),
-    /// As it was written; [`number`](super::number) reads it.
+    /// The source text of a number. Parse it with [`number`](super::number).
     Number(String),
-    /// A string or a here-document.
+    /// A string or a heredoc.
     Text(Word),
-    /// Elements, and the comments behind the last.
+    /// A list's elements, and the comments after the last one.
     List(Vec<Element>, Vec<Comment>),
-    /// Items, and the comments behind the last.
+    /// An object's items, and the comments after the last one.
     Object(Vec<Item>, Vec<Comment>),
 }
 
@@ -94,26 +95,26 @@ pub enum NodeKind {
 pub struct Element {
     /// The value.
     pub node: Node,
-    /// Its comments.
+    /// The surrounding comments and spacing.
     pub notes: Notes,
 }
 
-/// The comments of an item or an element.
+/// The comments and spacing around an item or list element.
 #[derive(Default)]
 pub struct Notes {
-    /// On lines of their own.
+    /// Comments on the preceding lines.
     pub before: Vec<Comment>,
-    /// On the line where it ends.
+    /// Trailing comments on the last line.
     pub behind: Vec<Comment>,
-    /// Whether an empty line stands between the comments before, or what was before, and it.
+    /// Whether a blank line immediately precedes the item or element.
     pub blank_before: bool,
-    /// As [`Node::ends_line`] says.
+    /// See [`Node::ends_line`].
     pub(super) ends_line: bool,
 }
 
 impl Notes {
-    /// Adds a comment behind, or before where what is behind ends its line or the comment
-    /// has a line of its own.
+    /// Attaches a comment that follows the item. It becomes a leading comment if it is on its own
+    /// line, or if nothing more can follow on the item's last line.
     pub(super) fn add_behind(&mut self, comment: Comment) {
         let ends_line = |last: &Comment| !last.text.starts_with("/*");
         let full = self.ends_line || self.behind.last().is_some_and(ends_line);
@@ -125,23 +126,23 @@ impl Notes {
     }
 }
 
-/// One block, however it was written: `key "label" { … }`, `"key": {"label": {…}}`, or an element of
-/// a list of objects.
+/// A block in any of its forms: `key "label" { … }`, `"key": {"label": {…}}`, or an element of a
+/// list of objects.
 pub struct Block {
-    /// Its labels.
+    /// The block's labels.
     pub labels: Vec<Word>,
-    /// Where it begins.
+    /// The start position.
     pub at: Position,
-    /// What is in it.
+    /// The block's body.
     pub items: Vec<Item>,
 }
 
 impl Item {
-    /// The blocks that this item stands for. Where HCL has labels, JSON has objects in objects: what
-    /// is missing to `labels` is looked for there.
+    /// Converts this item to blocks with at least `labels` labels each. JSON has no labels, so
+    /// missing ones are taken from the keys of nested objects.
     ///
     /// # Errors
-    /// Something in it is no object.
+    /// A value that should be a block is not an object.
     pub fn into_blocks(self, labels: usize) -> Result<Vec<Block>, SyntaxError> {
         let mut blocks = Vec::new();
         unfold(self.labels, self.node, labels, &mut blocks)?;
@@ -149,7 +150,8 @@ impl Item {
     }
 }
 
-/// Its recursion is bounded by the nesting of the text.
+/// Flattens nested lists and objects into `blocks`. Recursion is bounded by the parser's nesting
+/// limit.
 fn unfold(
     names: Vec<Word>,
     node: Node,

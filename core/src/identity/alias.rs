@@ -1,5 +1,5 @@
-//! Aliases: what auth methods call entities. Logins find them or make them; operators move them between
-//! entities, so that somebody who logs in in several ways is one.
+//! Entity aliases: an entity's names in auth methods. A login finds or creates an alias. Operators
+//! can move aliases between entities, so that several login methods map to one entity.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ use crate::{
     types::{AliasId, EntityId, Meta},
 };
 
-/// What is to become of an alias; `None` leaves it as it is.
+/// An update to an alias. `None` keeps the current value.
 #[derive(Clone, Debug, Default)]
 pub struct AliasChange {
-    /// The entity that it is to belong to. A new alias without one gets a new entity.
+    /// The entity to attach the alias to. If omitted for a new alias, a new entity is created.
     pub entity: Option<EntityId>,
-    /// Accessor of the auth method's mount.
+    /// The accessor of the auth method's mount.
     pub mount: Option<String>,
-    /// The name there.
+    /// The name in that auth method.
     pub name: Option<String>,
-    /// What there is to say of it.
+    /// Operator-defined metadata.
     pub custom_metadata: Option<Meta>,
 }
 
@@ -45,7 +45,7 @@ impl AliasRecord {
 }
 
 impl EntityRecord {
-    /// Puts an alias in the place of the one with its id, or behind the others.
+    /// Replaces the alias that has the same ID, or appends it.
     fn put(&mut self, alias: AliasRecord) {
         match self.aliases.iter_mut().find(|other| other.id == alias.id) {
             Some(other) => *other = alias,
@@ -54,10 +54,10 @@ impl EntityRecord {
     }
 }
 
-/// The alias that a name leads to, and its entity. The name of an entity leads to none.
+/// Returns the alias identified by `name`, and its entity. An entity name never matches an alias.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn find_alias(
     context: Context<'_>,
     name: Name<'_>,
@@ -73,8 +73,8 @@ pub fn find_alias(
     }))
 }
 
-/// The entity of somebody whom an auth method calls `name`, and says this of: found or made, in the
-/// transaction of the login.
+/// Finds or creates the entity for alias `name` at `mount`, and updates the alias's metadata. Any
+/// writes are added to the login's transaction.
 pub(crate) fn log_in(
     context: Context<'_>,
     txn: &mut Txn,
@@ -101,10 +101,12 @@ pub(crate) fn log_in(
     Ok(Arc::new(entity))
 }
 
-/// Writes the alias with this id; without one that of this name at this mount, or else a new one.
+/// Updates the alias with `id`. Without an ID, updates the alias with the given name and mount, or
+/// creates it.
 ///
 /// # Errors
-/// There is none with this id, no such entity or mount, or the entity or the name has another alias there.
+/// The alias ID, entity or mount does not exist, or the name or entity already has another alias at
+/// that mount.
 pub fn write_alias(
     context: Context<'_>,
     id: Option<AliasId>,
@@ -114,11 +116,11 @@ pub fn write_alias(
     let wrong = |field, problem: &str| Err(TokenError::argument(field, problem));
     let found = match (id, &change.mount, &change.name) {
         (Some(id), _, _) => match find_alias(context, Name::AliasId(id))? {
-            None => return wrong("id", "no alias has it"),
+            None => return wrong("id", "no alias has this ID"),
             found => found,
         },
         (None, Some(mount), Some(name)) => find_alias(context, Name::Alias(mount, name))?,
-        _ => return wrong("name", "an alias needs a name and a mount_accessor"),
+        _ => return wrong("name", "an alias requires both name and mount_accessor"),
     };
     let (source, before) = match found {
         Some((entity, alias)) => (Some(entity), alias),
@@ -135,12 +137,12 @@ pub fn write_alias(
     if !is_auth_method(context, &alias.mount)? {
         return wrong(
             "mount_accessor",
-            "invalid mount accessor: no auth method has it",
+            "invalid mount accessor: no auth method has this accessor",
         );
     }
     let same_name = find_alias(context, Name::Alias(&alias.mount, &alias.name))?;
     if same_name.is_some_and(|(_, other)| other.id != alias.id) {
-        return wrong("name", "another alias has it at this mount");
+        return wrong("name", "another alias at this mount already has this name");
     }
     let target = match (change.entity, &source) {
         (Some(id), _) => read(context, &id)?,
@@ -148,11 +150,11 @@ pub fn write_alias(
         (None, None) => Some(Arc::new(unnamed(context, random))),
     };
     let Some(target) = target else {
-        return wrong("canonical_id", "no entity has it");
+        return wrong("canonical_id", "no entity has this ID");
     };
     let mut others = target.aliases.iter().filter(|other| other.id != alias.id);
     if others.any(|other| other.mount == alias.mount) {
-        return wrong("canonical_id", "the entity has another alias at this mount");
+        return wrong("canonical_id", "the entity already has an alias at this mount");
     }
     let mut txn = Txn::default();
     if let Some(source) = source.filter(|source| source.id != target.id) {
@@ -166,10 +168,10 @@ pub fn write_alias(
     Ok(Plan { txn, response })
 }
 
-/// Deletes an alias; its entity stays. One that doesn't exist is deleted already.
+/// Deletes an alias but not its entity. Succeeds even if the alias does not exist.
 ///
 /// # Errors
-/// The state can't be read, or the entity can't be sealed.
+/// Storage cannot be read, or the entity cannot be encrypted.
 pub fn delete_alias(
     context: Context<'_>,
     id: AliasId,

@@ -1,4 +1,4 @@
-//! Entities as operators handle them: writing, disabling, deleting, listing.
+//! Operator actions on entities: write, disable, delete and list.
 
 use super::{
     Name, find, read,
@@ -11,41 +11,41 @@ use crate::{
     types::{EntityId, Meta, PolicySet, limits::PAGE_ROWS_MAX},
 };
 
-/// Random bytes in the name of an entity that nobody named.
+/// The number of random bytes in a generated entity name.
 const NAME_RANDOM_BYTES: usize = 8;
 
-/// What is to become of an entity; `None` leaves it as it is.
+/// An update to an entity. `None` keeps the current value.
 #[derive(Clone, Debug, Default)]
 pub struct EntityChange {
-    /// Its name.
+    /// The entity's name.
     pub name: Option<String>,
-    /// Whether its tokens and logins are refused.
+    /// Whether to reject the entity's tokens and logins.
     pub disabled: Option<bool>,
-    /// What there is to say of it.
+    /// Operator-defined metadata.
     pub metadata: Option<Meta>,
-    /// What its tokens may do beside what they may themselves.
+    /// Policies granted to the entity's tokens in addition to their own.
     pub policies: Option<PolicySet>,
 }
 
-/// An entity that was written.
+/// The result of writing an entity.
 #[derive(Clone, Debug)]
 pub struct Written {
-    /// The entity.
+    /// The entity as stored.
     pub entity: EntityRecord,
-    /// Whether there was none before.
+    /// Whether the entity was created by this write.
     pub is_new: bool,
 }
 
 /// A page of entities.
 #[derive(Clone, Debug)]
 pub struct Page {
-    /// The entities, in order of their ids.
+    /// The entities, ordered by ID.
     pub entities: Vec<EntityRecord>,
-    /// Where the next page begins; `None` after the last.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<EntityId>,
 }
 
-/// An entity that nobody has said anything of.
+/// Returns a new, empty entity with a generated ID and name.
 pub(super) fn unnamed(context: Context<'_>, random: &mut dyn Random) -> EntityRecord {
     let name: [u8; NAME_RANDOM_BYTES] = array(random);
     EntityRecord {
@@ -60,10 +60,11 @@ pub(super) fn unnamed(context: Context<'_>, random: &mut dyn Random) -> EntityRe
     }
 }
 
-/// Writes the entity with this id; without one that with this name, or else a new one.
+/// Updates the entity with `id`. Without an ID, updates the entity with the given name, or creates
+/// one.
 ///
 /// # Errors
-/// There is none with this id, another one has this name, or a field is wrong.
+/// The ID does not exist, the name belongs to another entity, or a field is invalid.
 pub fn write(
     context: Context<'_>,
     id: Option<&EntityId>,
@@ -78,15 +79,15 @@ pub fn write(
     let found = match id {
         None => named,
         Some(id) if named.as_ref().is_some_and(|named| named.id != *id) => {
-            return Err(TokenError::argument("name", "another entity has it"));
+            return Err(TokenError::argument("name", "another entity already has this name"));
         }
         Some(id) => {
             let found = read(context, id)?;
-            Some(found.ok_or_else(|| TokenError::argument("id", "no entity has it"))?)
+            Some(found.ok_or_else(|| TokenError::argument("id", "no entity has this ID"))?)
         }
     };
     if change.policies.as_ref().is_some_and(PolicySet::is_root) {
-        return Err(TokenError::argument("policies", "an entity can't be root"));
+        return Err(TokenError::argument("policies", "an entity cannot have the root policy"));
     }
     let is_new = found.is_none();
     let before = found.map_or_else(
@@ -109,11 +110,11 @@ pub fn write(
     })
 }
 
-/// Deletes an entity. Its tokens are refused from then on; who logs in again gets another one. One that
-/// doesn't exist is deleted already.
+/// Deletes an entity. Its tokens are rejected from then on, and a later login creates a new entity.
+/// Succeeds even if the entity does not exist.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn delete(context: Context<'_>, id: &EntityId) -> Result<Plan<()>, ReadError> {
     let mut txn = Txn::default();
     if let Some(entity) = read(context, id)? {
@@ -122,10 +123,10 @@ pub fn delete(context: Context<'_>, id: &EntityId) -> Result<Plan<()>, ReadError
     Ok(Plan { txn, response: () })
 }
 
-/// Lists entities, a page at a time: those after `after`, at most `limit` of them.
+/// Returns up to `limit` entities whose IDs follow `after`.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn list(
     context: Context<'_>,
     after: Option<&EntityId>,
@@ -137,7 +138,7 @@ pub fn list(
         start = successor(&key_of::<Entities>(after));
     }
     let rows = context.view.scan::<Entities>((start, end.clone()), limit)?;
-    // A page may be shorter than asked for where entities are large: only an empty rest tells the end.
+    // Large entities can make a page shorter than `limit`, so check whether more rows follow.
     let next = match rows.last() {
         None => None,
         Some(last) => {

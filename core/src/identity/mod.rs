@@ -1,10 +1,14 @@
-//! Entities: whom tokens belong to, however they log in. An auth method knows somebody by a name there, an
-//! alias; the first login makes an entity for it, unless an operator did. Each token holds the id of its
-//! entity, whose policies count at each use. One that is disabled or deleted refuses its tokens from that
-//! commit on: they stay until their end, so that whoever manages them finds them.
+//! Identity entities and aliases.
 //!
-//! Nothing here asks whether a caller may: what is under `identity/` is asked for like the paths of other
-//! mounts.
+//! An entity represents one client across all auth methods. An alias is its name in one auth
+//! method. The first login creates the entity, unless an operator already has. Each token stores
+//! its entity's ID, and the entity's policies apply on every use.
+//!
+//! Disabling or deleting an entity causes its tokens to be rejected from that commit on. The tokens
+//! remain stored until they expire, so that operators can still look them up.
+//!
+//! This module does no authorization. Requests under `identity/` are authorized like those to any
+//! other mount.
 
 mod alias;
 mod entity;

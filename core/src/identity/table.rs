@@ -1,4 +1,4 @@
-//! From a name to an entity, and the rows that lead there.
+//! Stores entities, and the index rows that map names and aliases to them.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -13,21 +13,23 @@ use crate::{
     },
 };
 
-/// What an entity is found by, beside its id.
+/// A secondary key for looking up an entity.
 #[derive(Clone, Copy, Debug)]
 pub enum Name<'a> {
-    /// Its own name, in any case: no two have names that differ in that alone.
+    /// The entity's name. Names are unique and case-insensitive.
     Entity(&'a str),
-    /// The id of one of its aliases.
+    /// The ID of one of the entity's aliases.
     AliasId(AliasId),
-    /// Accessor of an auth method's mount, and what that calls it. Case matters, unless the method makes
-    /// one of several spellings: it may know two people by them.
+    /// An auth mount's accessor and the alias name at that mount. The name is case-sensitive,
+    /// because the auth method may treat two spellings as different users. Methods that ignore case
+    /// normalize the name first.
     Alias(&'a str, &'a str),
 }
 
 impl Name<'_> {
     fn key(self, barrier: &Barrier) -> NameHash {
-        // No path has a segment with a control character: these names and paths look different on disk.
+        // Path segments cannot contain control characters, so these hashes never equal those of a
+        // path.
         let hash = |names: &[&str]| {
             let names = names.iter();
             names.fold(NameHash::ROOT, |parent, name| {
@@ -42,15 +44,15 @@ impl Name<'_> {
     }
 }
 
-/// The entity with this id.
+/// Returns the entity with `id`.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn read(context: Context<'_>, id: &EntityId) -> Result<Option<Arc<EntityRecord>>, ReadError> {
     context.cache.entities.row(context.view, id)
 }
 
-/// The entity that a token belongs to, if it is there.
+/// Returns a token's entity, or `None` if the token has none or it was deleted.
 pub(crate) fn of_token(
     context: Context<'_>,
     entity: Option<EntityId>,
@@ -61,30 +63,30 @@ pub(crate) fn of_token(
     }
 }
 
-/// The entity with this name.
+/// Returns the entity identified by `name`.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn find(context: Context<'_>, name: Name<'_>) -> Result<Option<Arc<EntityRecord>>, ReadError> {
     let view = context.view;
     let row = view.get::<EntityKeys>(&name.key(view.barrier()))?;
     of_token(context, row.map(|row| row.value))
 }
 
-/// Refuses what can't be a name.
+/// Validates an entity or alias name.
 pub(super) fn check_name(field: &'static str, name: &str) -> Result<(), TokenError> {
     let fits = (1..=ENTITY_NAME_BYTES_MAX).contains(&name.len());
     match fits && !name.chars().any(char::is_control) {
         true => Ok(()),
         false => Err(TokenError::argument(
             field,
-            format!("1 to {ENTITY_NAME_BYTES_MAX} bytes, no control characters"),
+            format!("must be 1 to {ENTITY_NAME_BYTES_MAX} bytes, without control characters"),
         )),
     }
 }
 
-/// Writes an entity, new or changed, and what leads to it. The caller has found out that its names lead to
-/// no other one.
+/// Inserts or updates an entity and its index rows. The caller must have checked that its name and
+/// aliases belong to no other entity.
 pub(super) fn save(
     context: Context<'_>,
     txn: &mut Txn,
@@ -92,7 +94,7 @@ pub(super) fn save(
     random: &mut dyn Random,
 ) -> Result<(), TokenError> {
     if Entities::encode(entity).len() > ENTITY_BYTES_MAX {
-        let problem = format!("an entity has at most {ENTITY_BYTES_MAX} bytes with its aliases");
+        let problem = format!("an entity and its aliases must not exceed {ENTITY_BYTES_MAX} bytes");
         return Err(TokenError::argument("metadata", problem));
     }
     let (view, barrier) = (context.view, context.view.barrier());
@@ -115,7 +117,7 @@ pub(super) fn save(
     Ok(())
 }
 
-/// Deletes an entity, and what leads to it.
+/// Deletes an entity and its index rows.
 pub(super) fn remove(barrier: &Barrier, txn: &mut Txn, entity: &EntityRecord) {
     for key in keys(barrier, entity) {
         txn.delete::<EntityKeys>(&key);

@@ -1,4 +1,4 @@
-//! Entities and aliases as operators handle them.
+//! Tests of managing entities and aliases.
 
 use super::*;
 use crate::{
@@ -62,7 +62,7 @@ fn an_entity_is_written_by_its_name_or_id() {
     let made = world.write_entity(None, named("Ann")).unwrap();
     let id = made.entity.id;
     assert!(made.is_new);
-    // No two names differ in case alone.
+    // Entity names are case-insensitive.
     let change = EntityChange {
         name: Some("ann".into()),
         ..with_policies(policies(&["p"]))
@@ -134,9 +134,9 @@ fn a_login_finds_the_entity_that_has_its_alias() {
         made.info.entity.unwrap()
     };
     assert_eq!(entity_of(&mut world, "ann"), one);
-    // The auth method may know two people by these.
+    // Alias names are case-sensitive: the auth method may treat these as two users.
     assert_ne!(entity_of(&mut world, "Ann"), one);
-    // It is found by its name, and moves with it.
+    // Writing an existing alias name moves that alias to the given entity.
     let moved = world.write_alias(None, at(&mount, "ann", Some(two)));
     assert_eq!(moved.unwrap(), (two, alias));
     assert_eq!(entity_of(&mut world, "ann"), two);
@@ -187,7 +187,7 @@ fn an_entity_has_one_alias_at_a_mount() {
     }
 }
 
-/// What an auth method says of somebody is kept with the alias, and changes with the next login.
+/// Metadata from the auth method is stored with the alias and replaced at the next login.
 #[test]
 fn a_login_brings_the_metadata_of_its_alias() {
     let (mut world, _, mount) = TestCluster::with_method(5);

@@ -1,5 +1,4 @@
-//! What a caller may ask to do with mounts and with what is mounted, and the paths by which
-//! policies grant it.
+//! Actions on mounts and their contents, and the policy paths that authorize them.
 
 use crate::{
     policy::Operation,
@@ -7,30 +6,31 @@ use crate::{
     types::{MountId, Path},
 };
 
-/// Handle mounts.
+/// A mount management action.
 pub enum ManageMounts {
     /// Mount a backend at this path.
     Mount(Path),
-    /// Unmount what is there, with all its data.
+    /// Unmount the backend at this path and delete its data.
     Unmount(Path),
-    /// Change what a mount is like.
+    /// Change a mount's settings.
     Tune(Path),
     /// Move a mount.
     Remount,
     /// List all mounts.
     List,
-    /// List those of auth methods.
+    /// List the auth method mounts.
     ListAuth,
-    /// List those in which the caller has any right: clients ask this to learn what there is.
+    /// List the mounts in which the caller has any capability. Clients use this for discovery.
     ListVisible,
-    /// Read what the mount at this path is like.
+    /// Read the configuration of the mount at this path.
     Read(Path),
-    /// Read what it is tuned to.
+    /// Read the tunable settings of the mount at this path.
     ReadTuning(Path),
-    /// Read how the move of the mount with this id went.
+    /// Read the remount status of the mount with this ID.
     ReadMove(MountId),
-    /// Show the mount that a path belongs to, which is this one, if any. Whoever has any right
-    /// in it may: clients ask this before each call, to learn what it is.
+    /// Look up the mount that serves a path. The second field is that mount's path, if there is
+    /// one. Any capability within the mount is enough, because clients use this as a preflight
+    /// request to learn the mount's type.
     Show(Path, Option<String>),
 }
 
@@ -62,7 +62,8 @@ impl Action for ManageMounts {
     }
 }
 
-/// To do something to the mount at this path. An auth method decides who gets in: it needs `sudo`, too.
+/// Returns the access required to manage the mount at `path`. Auth methods control who can log in,
+/// so they also require `sudo`.
 fn at(operation: Operation, path: &Path, below: &str) -> RequiredAccess<'static> {
     match path.as_str().strip_prefix("auth/") {
         Some(method) => {
@@ -72,14 +73,14 @@ fn at(operation: Operation, path: &Path, below: &str) -> RequiredAccess<'static>
     }
 }
 
-/// Use what is mounted: the operation on this logical path.
+/// An operation on a logical path within a mount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UseSecrets {
-    /// What is done. A write is Create or Update as the backend has it.
+    /// The operation. The backend decides whether a write is `Create` or `Update`.
     pub operation: Operation,
     /// The logical path.
     pub path: Path,
-    /// Whether the backend demands `sudo` on the path, too.
+    /// Whether the backend also requires `sudo` on the path.
     pub root_protected: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What is always mounted. Nothing is stored of it.
+//! Built-in mounts. They always exist and are not stored in the mount table.
 
 use std::collections::BTreeMap;
 
@@ -11,32 +11,33 @@ use crate::{
     types::{MountId, Path, UnixMillis},
 };
 
-/// Where every token's own secrets are.
+/// The mount for each token's private secrets.
 pub(super) const CUBBYHOLE: &str = "cubbyhole";
-/// Where entities are: whom tokens belong to.
+/// The mount for entities and aliases.
 pub(super) const IDENTITY: &str = "identity";
-/// Where it is said how passwords are drawn that are set in other systems. Lists of mounts show it as a part of `sys`.
+/// The mount for password policies, which control how passwords for external systems are generated.
+/// Mount listings show it as part of `sys`.
 pub const PASSWORD_POLICIES: &str = "sys/policies/password";
-/// What is always mounted. A path belongs to the first of them that it lies under.
+/// The built-in mount paths. The first one that is a prefix of a request path wins.
 pub(super) const BUILT_IN: [&str; 5] = [TOKENS, CUBBYHOLE, IDENTITY, PASSWORD_POLICIES, SYSTEM];
 
 const SYSTEM: &str = "sys";
 const TOKENS: &str = "auth/token";
 
-/// Whether the services of tokens and of the cluster answer there, and no backend.
+/// Returns whether the token or system services, rather than a backend, serve this mount.
 pub(super) fn has_services(mount: &MountRecord) -> bool {
     [SYSTEM, TOKENS].contains(&mount.path.as_str())
 }
 
-/// The mount at one of these paths, made up: no other mount has its id or accessor, and they are always
-/// the same in a cluster.
+/// Synthesizes the record of a built-in mount. Its ID and accessor are unique, and stable within a
+/// cluster.
 pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecord, ReadError> {
     let (backend, description) = match path {
-        CUBBYHOLE => (CUBBYHOLE, "every token's own secrets"),
-        IDENTITY => (IDENTITY, "whom tokens belong to"),
-        PASSWORD_POLICIES => ("password-policy", "how passwords are drawn"),
-        SYSTEM => ("system", "the cluster itself"),
-        _ => ("token", "tokens"),
+        CUBBYHOLE => (CUBBYHOLE, "per-token private secret storage"),
+        IDENTITY => (IDENTITY, "identity store"),
+        PASSWORD_POLICIES => ("password-policy", "password generation policies"),
+        SYSTEM => ("system", "system endpoints"),
+        _ => ("token", "token-based credentials"),
     };
     let tuned = match path {
         TOKENS => tuning(view)?,
@@ -63,9 +64,9 @@ pub(super) fn built_in(view: &View<'_>, path: &'static str) -> Result<MountRecor
     })
 }
 
-/// The id of what is always mounted at this path.
+/// Returns the ID of the built-in mount at `path`.
 pub fn built_in_id(view: &View<'_>, path: &'static str) -> MountId {
-    // No name on disk has this hash, since none holds "/".
+    // Stored names never contain "/", so this hash cannot collide with one.
     let hash = (view.barrier()).name_hash(&NameHash::ROOT, &format!("{path}/"));
     MountId::of_name(&hash)
 }

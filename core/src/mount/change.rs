@@ -1,5 +1,5 @@
-//! Mounting, tuning, moving, unmounting. A mount's data lies under its random id: moving
-//! touches none of it, and unmounting deletes it by ranges, however much it is.
+//! Mounting, tuning, moving and unmounting. A mount's data is stored under its random ID, so moving
+//! it touches no data, and unmounting deletes any amount of data with a few range deletes.
 
 use std::{collections::BTreeMap, mem, num::NonZeroU32};
 
@@ -25,68 +25,68 @@ use crate::{
     },
 };
 
-/// Random bytes of an accessor.
+/// The number of random bytes in a mount accessor.
 const ACCESSOR_RANDOM_BYTES: usize = 8;
 
-/// What is to be mounted.
+/// The parameters of a new mount.
 #[derive(Clone, Debug)]
 pub struct NewMount {
-    /// Where.
+    /// The mount path.
     pub path: Path,
-    /// What the backend is for.
+    /// Whether the backend is a secrets engine or an auth method.
     pub kind: Kind,
-    /// Type of the backend: the caller has checked that there is one, and that it takes the options.
+    /// The backend type. The caller must have checked that it exists and accepts `options`.
     pub backend: String,
-    /// What it is mounted with.
+    /// Backend-specific options.
     pub options: BTreeMap<String, String>,
-    /// For people.
+    /// A human-readable description.
     pub description: String,
-    /// Life when none is asked for; `None`: the system's.
+    /// The default TTL. `None` uses the system default.
     pub default_ttl: Option<Ttl>,
-    /// Longest life; `None`: the system's.
+    /// The maximum TTL. `None` uses the system maximum.
     pub max_ttl: Option<Ttl>,
-    /// Kind of the tokens that an auth method makes.
+    /// The type of tokens that an auth method issues.
     pub token_type: RoleTokenType,
-    /// What audits show in clear of its calls.
+    /// The fields that audit records show in plaintext.
     pub audit: AuditedInClear,
     /// Settings that are only stored and returned.
     pub attributes: MountAttributes,
 }
 
-/// What is to become of a mount; `None` leaves it as it is.
+/// An update to a mount. `None` keeps the current value.
 #[derive(Clone, Debug, Default)]
 pub struct Change {
-    /// For people.
+    /// A human-readable description.
     pub description: Option<String>,
-    /// Life when none is asked for; inner `None`: the system's.
+    /// The default TTL. `Some(None)` resets it to the system default.
     pub default_ttl: Option<Option<Ttl>>,
-    /// Longest life; inner `None`: the system's.
+    /// The maximum TTL. `Some(None)` resets it to the system maximum.
     pub max_ttl: Option<Option<Ttl>>,
-    /// Options that change; the others stay.
+    /// Options to set. Other options keep their values.
     pub options: BTreeMap<String, String>,
-    /// Kind of the tokens that an auth method makes.
+    /// The type of tokens that an auth method issues.
     pub token_type: Option<RoleTokenType>,
-    /// When an auth method locks names.
+    /// An auth method's user lockout settings.
     pub user_lockout: Option<LockoutChange>,
-    /// Fields of requests that audits show in clear.
+    /// The request fields that audit records show in plaintext.
     pub audit_request: Option<Vec<String>>,
-    /// The same of answers.
+    /// The response fields that audit records show in plaintext.
     pub audit_response: Option<Vec<String>>,
     /// Settings that are only stored and returned.
     pub attributes: AttributesChange,
 }
 
-/// What is to become of the rules by which an auth method locks names; `None` leaves them as they are, an inner
-/// `None` is as every method has it.
+/// An update to an auth method's user lockout settings. `None` keeps the current value, and
+/// `Some(None)` resets it to the default.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LockoutChange {
-    /// Whether it locks none.
+    /// Whether lockout is disabled.
     pub disabled: Option<bool>,
-    /// Failures that lock a name.
+    /// The number of failed logins that locks a user.
     pub threshold: Option<Option<NonZeroU32>>,
-    /// How long it is locked.
+    /// How long a user stays locked.
     pub duration: Option<Option<Ttl>>,
-    /// After how long failures are forgotten.
+    /// How long until the failure count resets.
     pub counter_reset: Option<Option<Ttl>>,
 }
 
@@ -143,9 +143,11 @@ pub fn mount(
     Ok(Plan { txn, response })
 }
 
-/// Unmounts a backend and deletes what it holds; says whether there was one. Tokens that an auth method
-/// has made end with it. One that has made credentials in other systems is closed, their leases end, and
-/// [`finish`] deletes it with the last of them.
+/// Unmounts a backend and deletes its data. The response is whether the mount existed.
+///
+/// Unmounting an auth method revokes the tokens that it issued. A mount with credentials in
+/// external systems is only marked as closing, and its leases are revoked. [`finish_unmounts`]
+/// deletes it after the last credential is gone.
 pub fn unmount(
     permit: &Permit<'_, ManageMounts>,
     path: &Path,
@@ -182,7 +184,8 @@ pub fn unmount(
     })
 }
 
-/// Deletes what a mount holds. Whatever is being written there rests on the mount table, and is sent back.
+/// Deletes a mount's data. Concurrent writes to the mount have read the mount table, so they
+/// conflict and are planned again.
 fn delete(txn: &mut Txn, gone: &MountRecord) {
     let id = gone.id.as_bytes();
     txn.delete_range(range_of::<SecretNames>(id));
@@ -208,10 +211,11 @@ fn end_leases(
     Ok(lease::mark(context, path, random)?.txn)
 }
 
-/// The mount at this path, if credentials that it has made in other systems have to end before it goes.
+/// Returns the ID of the mount at `path` if it has external credentials that must be revoked before
+/// it can be deleted.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn waits_for_credentials(
     context: Context<'_>,
     path: &Path,
@@ -222,11 +226,11 @@ pub fn waits_for_credentials(
     Ok(mount.filter(|_| waits).map(|mount| mount.id))
 }
 
-/// Deletes the mounts that are closed and have no credentials in other systems any more. The transaction is empty when
+/// Deletes closing mounts that have no external credentials left. Returns an empty transaction if
 /// there are none.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Storage cannot be read, or the mount table cannot be encrypted.
 pub fn finish(context: Context<'_>, random: &mut dyn Random) -> Result<Txn, MountError> {
     let mut txn = Txn::default();
     let known = context.cache.mounts.of(context.view)?;
@@ -249,7 +253,7 @@ pub fn finish(context: Context<'_>, random: &mut dyn Random) -> Result<Txn, Moun
     Ok(txn)
 }
 
-/// Changes a mount.
+/// Updates a mount's settings.
 pub fn tune(
     permit: &Permit<'_, ManageMounts>,
     path: &Path,
@@ -284,8 +288,10 @@ pub fn tune(
     })
 }
 
-/// Moves a mount. Tokens that an auth method has made end: they are known by the path that made them, which
-/// another method may have later. So do leases on credentials in other systems.
+/// Moves a mount to a new path.
+///
+/// Tokens issued by an auth method are revoked, because they are identified by their source path,
+/// which another method may reuse. Leases on external credentials are revoked too.
 pub fn remount(
     permit: &Permit<'_, ManageMounts>,
     from: &Path,
@@ -306,7 +312,7 @@ pub fn remount(
     Ok(plan)
 }
 
-/// Ends all tokens that the auth method at this path has made.
+/// Revokes all tokens issued by the auth method at `path`.
 fn end_logins(
     context: Context<'_>,
     txn: &mut Txn,
@@ -317,7 +323,7 @@ fn end_logins(
     revoke_path(context, txn, &path, random)
 }
 
-/// Changes one mount; the table that the change sees is without it.
+/// Applies `change` to one mount. The table passed to `change` excludes that mount.
 fn edit(
     permit: &Permit<'_, ManageMounts>,
     path: &Path,
@@ -340,13 +346,13 @@ fn edit(
     Ok(Plan { txn, response })
 }
 
-/// What holds for every mount.
+/// Validates a mount record.
 fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
     let refuse = |field, problem: String| Err(MountError::argument(field, problem));
     let is_text = |text: &String| !text.chars().any(char::is_control);
     let text = &record.description;
     if text.len() > MOUNT_DESCRIPTION_BYTES_MAX || !is_text(text) {
-        let problem = format!("at most {MOUNT_DESCRIPTION_BYTES_MAX} bytes, no control characters");
+        let problem = format!("must be at most {MOUNT_DESCRIPTION_BYTES_MAX} bytes, without control characters");
         return refuse("description", problem);
     }
     let options = || {
@@ -355,11 +361,11 @@ fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
             .iter()
             .flat_map(|(name, value)| [name, value])
     };
-    // Every call on a path of a mount reads them.
+    // Options are read on every request to a mount, so they must stay small.
     if options().map(String::len).sum::<usize>() > MOUNT_OPTIONS_BYTES_MAX
         || !options().all(is_text)
     {
-        let problem = format!("at most {MOUNT_OPTIONS_BYTES_MAX} bytes, no control characters");
+        let problem = format!("must be at most {MOUNT_OPTIONS_BYTES_MAX} bytes, without control characters");
         return refuse("options", problem);
     }
     for (field, names) in [
@@ -369,25 +375,26 @@ fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
         let bytes: usize = names.iter().map(String::len).sum();
         if bytes > MOUNT_AUDIT_KEYS_BYTES_MAX || !names.iter().all(is_text) {
             let problem =
-                format!("at most {MOUNT_AUDIT_KEYS_BYTES_MAX} bytes, no control characters");
+                format!("must be at most {MOUNT_AUDIT_KEYS_BYTES_MAX} bytes, without control \
+                     characters");
             return refuse(field, problem);
         }
     }
     if record.version() == 0 {
-        return refuse("options", "version is a whole number from 1 on".to_owned());
+        return refuse("options", "version must be a positive integer".to_owned());
     }
     if record.kind() != Kind::Auth && record.token_type != RoleTokenType::default() {
-        return refuse("token_type", "auth methods alone make tokens".to_owned());
+        return refuse("token_type", "can only be set on auth methods".to_owned());
     }
     if record.kind() != Kind::Auth && record.user_lockout.is_some() {
         return refuse(
             "user_lockout_config",
-            "auth methods alone have users".to_owned(),
+            "can only be set on auth methods".to_owned(),
         );
     }
     let max = record.max_ttl.unwrap_or(system_max);
     if record.default_ttl.is_some_and(|default| default > max) {
-        let problem = "longer than the longest life that the mount allows".to_owned();
+        let problem = "must not exceed the mount's maximum TTL".to_owned();
         return refuse("default_lease_ttl", problem);
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Why an operation on mounts was refused. No text here holds a path; an error may carry one, for who
-//! made the call.
+//! Errors from mount operations. Messages never contain a path, but some variants carry one to
+//! return to the caller.
 
 use crate::{
     barrier::BarrierError,
@@ -8,48 +8,48 @@ use crate::{
     types::{Path, limits::MOUNTS_MAX},
 };
 
-/// Why an operation on mounts failed.
+/// An error from a mount operation.
 #[derive(Debug, thiserror::Error)]
 pub enum MountError {
-    /// Nothing is mounted there.
-    #[error("nothing is mounted there")]
+    /// No mount serves the requested path.
+    #[error("no mount exists at this path")]
     NotFound,
-    /// No mount has this path.
-    #[error("nothing is mounted there")]
+    /// No mount has exactly this path.
+    #[error("no mount exists at this path")]
     NoMount(Path),
-    /// What is there has services of its own.
-    #[error("nothing under sys/ or auth/token/ does this at this path")]
+    /// The path belongs to the system or token services rather than a backend.
+    #[error("unsupported path or operation under sys/ or auth/token/")]
     Reserved,
-    /// The path is in use by this mount.
-    #[error("the path is in use, or lies under or above a mount that is")]
+    /// The path conflicts with the given existing mount.
+    #[error("the path is already in use, or overlaps an existing mount")]
     InUse(Path),
-    /// The request is wrong.
+    /// A request field is invalid.
     #[error("{field}: {problem}")]
     InvalidArgument {
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         problem: String,
     },
-    /// The request is right, but not for this mount.
+    /// The request is valid, but not allowed in the current state.
     #[error(transparent)]
     FailedPrecondition(#[from] MountPrecondition),
-    /// The caller's token, or its right.
+    /// The caller's token is invalid or lacks permission, or storage failed.
     #[error(transparent)]
     Token(#[from] TokenError),
 }
 
-/// What stands in the way.
+/// A condition that prevents a mount operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MountPrecondition {
-    /// It is always there.
-    #[error("a built-in mount can't be mounted, tuned, moved or unmounted")]
+    /// The mount is built in.
+    #[error("built-in mounts cannot be mounted, tuned, moved or unmounted")]
     BuiltIn,
-    /// Versions would be lost.
-    #[error("kv can't go back from version 2 to version 1")]
+    /// Downgrading kv would lose secret versions.
+    #[error("kv cannot be downgraded from version 2 to version 1")]
     Downgrade,
-    /// The table is full.
-    #[error("a cluster has at most {MOUNTS_MAX} mounts")]
+    /// The mount table is full.
+    #[error("the limit of {MOUNTS_MAX} mounts has been reached")]
     TooMany,
 }
 
@@ -61,7 +61,7 @@ impl MountError {
         }
     }
 
-    /// Its class.
+    /// Returns the error class.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotFound | Self::NoMount(_) => ErrorKind::NotFound,
@@ -73,7 +73,7 @@ impl MountError {
         }
     }
 
-    /// The path of the mount that it is about, if that is known.
+    /// Returns the path of the mount concerned, if known.
     pub fn mount(&self) -> Option<&Path> {
         match self {
             Self::NoMount(path) | Self::InUse(path) => Some(path),
@@ -81,7 +81,7 @@ impl MountError {
         }
     }
 
-    /// A stable code for programs.
+    /// Returns the stable, machine-readable error reason.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::NotFound | Self::NoMount(_) => "MOUNT_NOT_FOUND",

@@ -1,4 +1,4 @@
-//! What is shown of mounts, the built-in ones included. It writes nothing.
+//! Read-only queries on mounts, including the built-in ones.
 
 use super::{
     Kind, ManageMounts, MountError,
@@ -11,12 +11,12 @@ use crate::{
     types::Path,
 };
 
-/// A mount as it is shown.
+/// A mount as reported to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MountInfo {
-    /// The mount, as it is configured.
+    /// The mount's configuration.
     pub mount: MountRecord,
-    /// The lifetimes that hold for what it hands out.
+    /// The effective default and maximum TTLs.
     pub effective: TtlConfig,
 }
 
@@ -35,16 +35,18 @@ impl MountInfo {
 }
 
 impl MountRecord {
-    /// The lifetimes of what it hands out. A maximum below the system's default cuts that, too.
+    /// Returns the mount's effective TTLs. The default is capped by the maximum, even if it comes
+    /// from the system.
     pub fn bounds(&self, system: &TtlConfig) -> TtlConfig {
         let max = self.max_ttl.unwrap_or(system.max_ttl());
         let default = self.default_ttl.unwrap_or(system.default_ttl()).min(max);
-        // What was checked when it was written; the system's bounds may have changed since.
+        // The TTLs were validated when they were written, but the system's may have changed since.
         TtlConfig::new(default, max).unwrap_or(*system)
     }
 }
 
-/// The mounts that the permit is for, sorted by path. Where they were before, those who manage them are told.
+/// Lists the mounts that the permit covers, sorted by path. [`ManageMounts::ListVisible`] omits
+/// each mount's previous path, which only mount managers may see.
 pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountError> {
     let mut mounts = all(permit.context)?;
     match permit.action {
@@ -63,16 +65,18 @@ pub fn list(permit: &Permit<'_, ManageMounts>) -> Result<Vec<MountInfo>, MountEr
     Ok(mounts)
 }
 
-/// What policies are asked of who wants to know which mount answers for a path: a right in it is enough.
+/// Returns the action to authorize for looking up the mount that serves `path`. Any capability
+/// within that mount is enough.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn to_show(context: Context<'_>, path: &Path) -> Result<ManageMounts, MountError> {
     let found = owner(context, path)?.map(|(mount, _)| mount);
     Ok(show(path, found.as_ref()))
 }
 
-/// The mount that the permit is for: the one at its path, with its id, or that answers for a path.
+/// Returns the mount that the permit's action identifies: by its path, by its ID, or by a path that
+/// it serves.
 pub fn read(permit: &Permit<'_, ManageMounts>) -> Result<MountInfo, MountError> {
     let find = |is_it: &dyn Fn(&MountRecord) -> bool| {
         let mut mounts = all(permit.context)?.into_iter();
@@ -83,7 +87,7 @@ pub fn read(permit: &Permit<'_, ManageMounts>) -> Result<MountInfo, MountError> 
             let (mount, _) = owner(permit.context, path)?.ok_or(MountError::NotFound)?;
             Ok(MountInfo::new(mount, permit.context.ttl).without_past())
         }
-        // It keeps its id when it is moved.
+        // A mount keeps its ID when it moves.
         ManageMounts::ReadMove(id) => find(&|mount| mount.id == *id)?.ok_or(MountError::NotFound),
         ManageMounts::Read(path) | ManageMounts::ReadTuning(path) => {
             find(&|mount| mount.path == *path)?.ok_or_else(|| MountError::NoMount(path.clone()))
@@ -111,7 +115,7 @@ fn all(context: Context<'_>) -> Result<Vec<MountInfo>, ReadError> {
     Ok(shown.collect())
 }
 
-/// To look at what answers for a path, which is this mount.
+/// Returns the action for looking up `path`, which `mount` serves.
 fn show(path: &Path, mount: Option<&MountRecord>) -> ManageMounts {
     let mount = mount.map(|mount| mount.path.as_str().to_owned());
     ManageMounts::Show(path.clone(), mount)

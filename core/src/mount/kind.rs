@@ -1,18 +1,18 @@
-//! What can be mounted, by what it is for. The path of a mount tells its kind.
+//! Distinguishes secrets engines from auth methods. A mount's path determines its kind.
 
 use crate::{state::MountRecord, token::makes_tokens, types::Path};
 
-/// What a backend is for.
+/// The kind of a mount.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Keeps or makes secrets.
+    /// A secrets engine, which stores or generates secrets.
     Secrets,
-    /// Gives tokens to those who prove who they are. Mounted under `auth/`.
+    /// An auth method, which issues tokens to authenticated clients. Always mounted under `auth/`.
     Auth,
 }
 
 impl Kind {
-    /// The kind of what is mounted at this path.
+    /// Returns the kind of a mount at `path`.
     pub fn at(path: &Path) -> Self {
         match makes_tokens(path) {
             true => Self::Auth,
@@ -22,7 +22,7 @@ impl Kind {
 }
 
 impl MountRecord {
-    /// Its kind.
+    /// Returns the mount's kind.
     pub fn kind(&self) -> Kind {
         Kind::at(&self.path)
     }

@@ -1,6 +1,8 @@
-//! The rules of mounts, as pure functions: which path belongs to which mount, and what may be
-//! mounted where. It knows backends by their type alone, which whoever mounts has checked, and deletes a
-//! mount's data without a look.
+//! Mount rules as pure functions: routing a path to its mount, and mounting, tuning, moving and
+//! unmounting.
+//!
+//! Backends are identified only by their type name, which the caller validates. A mount's data is
+//! opaque to this module.
 
 mod action;
 mod attributes;

@@ -1,5 +1,4 @@
-//! From a path to the mount that answers for it. Since no mount lies under another one, there is at most
-//! one.
+//! Routes a path to the mount that serves it. Mounts cannot be nested, so at most one matches.
 
 use super::{
     MountError,
@@ -12,20 +11,20 @@ use crate::{
     types::Path,
 };
 
-/// Where a path leads.
+/// The result of routing a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route<'p> {
-    /// The mount that answers for it.
+    /// The mount that serves the path.
     pub mount: MountRecord,
-    /// What of it comes after the mount: segments, perhaps none.
+    /// The path segments after the mount path. May be empty.
     pub below: Vec<&'p str>,
 }
 
-/// Routes a path. The view counts the mount table as read, so that a mount that changes
-/// meanwhile sends the call back.
+/// Routes a path to a backend. The mount table enters the read set, so a concurrent mount change
+/// makes the request plan again.
 ///
 /// # Errors
-/// Nothing is mounted there, or what is there has services of its own.
+/// No mount serves the path, or it belongs to the system or token services.
 pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, MountError> {
     match owner(context, path)? {
         None => Err(MountError::NotFound),
@@ -38,15 +37,15 @@ pub fn route<'p>(context: Context<'_>, path: &'p Path) -> Result<Route<'p>, Moun
     }
 }
 
-/// The mount that answers for a path, built-in ones too.
+/// Returns the mount that serves `path`, including built-in mounts.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn answering(context: Context<'_>, path: &Path) -> Result<Option<MountRecord>, ReadError> {
     Ok(owner(context, path)?.map(|(mount, _)| mount))
 }
 
-/// The mount that a path belongs to, and what of the path comes after it.
+/// Returns the mount that serves `path`, and the path relative to that mount.
 pub(super) fn owner<'p>(
     context: Context<'_>,
     path: &'p Path,

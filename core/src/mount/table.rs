@@ -1,4 +1,4 @@
-//! The mount table as it is changed, and the paths that are never free.
+//! Loads and updates the mount table, and defines the reserved paths.
 
 use super::{
     Kind, MountError,
@@ -11,20 +11,20 @@ use crate::{
     types::Path,
 };
 
-/// First segments under which no secrets engine can be mounted.
+/// First path segments under which secrets engines cannot be mounted.
 const RESERVED: [&str; 5] = ["audit", "auth", CUBBYHOLE, IDENTITY, "sys"];
 
-/// The last segment of the paths by which policies grant the tuning of mounts.
+/// The last segment of the policy paths that authorize tuning.
 const TUNE: &str = "tune";
 
-/// All mounts, as they were read.
+/// An editable copy of the mount table.
 pub(super) struct MountTable {
     row: Row<Mounts>,
     is_new: bool,
 }
 
 impl MountTable {
-    /// Reads it. From then on the view counts it as read.
+    /// Loads the table and adds it to the view's read set.
     pub(super) fn load(view: &View<'_>) -> Result<Self, ReadError> {
         let row = view.get::<Mounts>(&())?;
         let is_new = row.is_none();
@@ -37,22 +37,21 @@ impl MountTable {
         Ok(Self { row, is_new })
     }
 
-    /// The mounts, sorted by path.
+    /// Returns the mounts, sorted by path.
     pub(super) fn mounts(&self) -> &[MountRecord] {
         &self.row.value
     }
 
-    /// The mounts, to be changed.
     pub(super) fn mounts_mut(&mut self) -> &mut Vec<MountRecord> {
         &mut self.row.value
     }
 
-    /// Where the mount of this very path stands.
+    /// Returns the index of the mount with exactly this path.
     pub(super) fn position(&self, path: &Path) -> Option<usize> {
         self.mounts().iter().position(|mount| mount.path == *path)
     }
 
-    /// Writes it back, sorted.
+    /// Sorts the table and writes it to `txn`.
     pub(super) fn store(
         mut self,
         view: &View<'_>,
@@ -68,7 +67,7 @@ impl MountTable {
         txn.update::<Mounts>(barrier, &self.row, random)
     }
 
-    /// Whether a mount of this kind can have this path.
+    /// Checks that a mount of this kind can be created at `path`.
     pub(super) fn check_free(
         &self,
         field: &'static str,
@@ -79,20 +78,20 @@ impl MountTable {
         let first = path.segments().next().unwrap_or_default();
         match kind {
             Kind::Auth if Kind::at(path) != Kind::Auth || path.segments().count() < 2 => {
-                return refuse("an auth method has a path under auth/");
+                return refuse("an auth method must be mounted under auth/");
             }
             Kind::Secrets if RESERVED.contains(&first) => {
-                return refuse("no secrets engine can be mounted at this path or under it");
+                return refuse("secrets engines cannot be mounted at or under this reserved path");
             }
             _ => {}
         }
         if path.as_str().contains(['*', '+']) {
-            return refuse("the path of a mount holds neither * nor +, which policies use");
+            return refuse("a mount path must not contain * or +, which are wildcards in policies");
         }
         if path.segments().last() == Some(TUNE) {
             return refuse(
-                "the path of a mount doesn't end in \"tune\": that is where policies look for the \
-                 right to tune the mount above",
+                "a mount path must not end in \"tune\", because policies use that path to \
+                 authorize tuning the parent mount",
             );
         }
         let mounts = self.mounts().iter().map(|mount| mount.path.clone());
@@ -104,12 +103,13 @@ impl MountTable {
     }
 }
 
-/// Whether `path` is `mount` or lies under it, by whole segments.
+/// Returns whether `mount` is a whole-segment prefix of `path`, or equal to it.
 pub(super) fn covers(mount: &Path, path: &Path) -> bool {
     rest(mount.as_str(), path).is_some()
 }
 
-/// What of the path comes after the mount's; empty for the mount itself.
+/// Returns `path` relative to `mount`, or `None` if it is outside the mount. The result is empty
+/// for the mount path itself.
 pub(super) fn rest<'p>(mount: &str, path: &'p Path) -> Option<&'p str> {
     let rest = path.as_str().strip_prefix(mount)?;
     match rest {
@@ -118,12 +118,12 @@ pub(super) fn rest<'p>(mount: &str, path: &'p Path) -> Option<&'p str> {
     }
 }
 
-/// Whether it is always mounted.
+/// Returns whether `path` is a built-in mount.
 pub(super) fn is_built_in(path: &Path) -> bool {
     BUILT_IN.contains(&path.as_str())
 }
 
-/// Whether it is always mounted, or kept free.
+/// Returns whether `path` is a built-in mount or a reserved name.
 pub(super) fn is_reserved(path: &Path) -> bool {
     is_built_in(path) || RESERVED.contains(&path.as_str())
 }

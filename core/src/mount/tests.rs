@@ -1,4 +1,4 @@
-//! The rules of mounts: scenes with one point each.
+//! Tests of the mount rules.
 
 mod attributes;
 
@@ -95,7 +95,7 @@ impl TestCluster {
         })
     }
 
-    /// Where a path leads: the mount's path, and what is left of it.
+    /// Routes a path and returns the mount path and the remainder.
     fn routed(&self, text: &str) -> Option<(String, String)> {
         let path = path(text);
         match self.read(|context| route(context, &path)) {
@@ -106,7 +106,7 @@ impl TestCluster {
         }
     }
 
-    /// A token that was made by a request to this path.
+    /// Creates a token whose source path is `path`.
     fn made_at(&mut self, root: &TokenId, path: &str) -> TokenId {
         let token = self.child(root, "default");
         let hash = self.barrier.token_hash(&token);
@@ -130,7 +130,7 @@ impl TestCluster {
     }
 }
 
-/// Planted bug: the mount's path is compared as text, not by whole segments. Caught.
+/// Guards against matching a mount path as a string prefix instead of by whole segments.
 #[test]
 fn a_path_belongs_to_the_mount_above_it_by_whole_segments() {
     let (mut world, root) = TestCluster::with_root(1);
@@ -166,7 +166,7 @@ fn a_path_belongs_to_the_mount_above_it_by_whole_segments() {
     }
 }
 
-/// Planted bug: only the path itself counts as in use. Caught.
+/// Guards against treating only the exact path as in use.
 #[test]
 fn no_mount_lies_under_or_above_another() {
     let (mut world, root) = TestCluster::with_root(2);
@@ -184,7 +184,7 @@ fn no_mount_lies_under_or_above_another() {
         reason(world.remount(&root, "c", "a/b/c")),
         "MOUNT_PATH_IN_USE"
     );
-    // Under its own old path it is free to go.
+    // A mount may move under or above its own old path.
     world.remount(&root, "c", "c/d").unwrap();
     world.remount(&root, "c/d", "c").unwrap();
 }
@@ -275,8 +275,8 @@ fn auth_methods_are_mounted_under_auth_and_nothing_else_is() {
     assert!(methods[0].accessor.starts_with("auth_userpass_"));
 }
 
-/// In the commit that disables or moves it: another method at its path must not inherit them, nor must
-/// they outlive it.
+/// Tokens are revoked in the commit that disables or moves their auth method. They must neither
+/// outlive it nor be inherited by another method at the same path.
 #[test]
 fn tokens_end_with_the_auth_method_that_made_them() {
     let (mut world, root) = TestCluster::with_root(13);
@@ -296,11 +296,11 @@ fn tokens_end_with_the_auth_method_that_made_them() {
     assert_eq!(alive(&world), [false, true, true, true]);
     world.remount(&root, "auth/c", "auth/d").unwrap();
     assert_eq!(alive(&world), [false, true, false, true]);
-    // Secrets engines make no tokens.
+    // Secrets engines issue no tokens, so nothing is revoked.
     world.remount(&root, "kv", "kv2").unwrap();
     world.unmount(&root, "kv2").unwrap();
     assert_eq!(alive(&world), [false, true, false, true]);
-    // What a later method at the path makes lives.
+    // Tokens from a later method at the same path are valid.
     world.mount(&root, userpass("auth/a")).unwrap();
     let new = world.made_at(&root, "auth/a/login/x");
     assert!(world.alive(&new));
@@ -331,7 +331,7 @@ fn the_kind_of_tokens_is_a_matter_of_auth_methods() {
     assert_eq!(refused, ["INVALID_ARGUMENT"; 2]);
 }
 
-/// Planted bug: the default isn't compared with the system's maximum. Caught.
+/// Guards against not comparing the default TTL with the system maximum.
 #[test]
 fn the_default_life_is_within_the_longest() {
     let (mut world, root) = TestCluster::with_root(4);
@@ -372,7 +372,7 @@ fn the_default_life_is_within_the_longest() {
     assert_eq!(configured(&tuned), (None, ttl(5)));
     let holds = (tuned.effective.default_ttl(), tuned.effective.max_ttl());
     assert_eq!(holds, (ttl(5).unwrap(), ttl(5).unwrap()));
-    // What isn't named stays.
+    // Omitted settings keep their values.
     let described = Change {
         description: Some("x".into()),
         ..Change::default()
@@ -384,7 +384,7 @@ fn the_default_life_is_within_the_longest() {
 #[test]
 fn kv_goes_from_version_1_to_2_and_never_back() {
     let (mut world, root) = TestCluster::with_root(5);
-    // Version 1 is what isn't given.
+    // The version defaults to 1.
     assert_eq!(world.mount(&root, kv("a")).unwrap().mount.version(), 1);
     let tuned = world.tune(&root, "a", version("2")).unwrap();
     assert_eq!(tuned.mount.version(), 2);
@@ -399,7 +399,7 @@ fn kv_goes_from_version_1_to_2_and_never_back() {
     );
 }
 
-/// Every call on a path of a mount reads them.
+/// Options are limited in size because every request to a mount reads them.
 #[test]
 fn options_are_bounded_and_those_that_are_not_named_stay() {
     let (mut world, root) = TestCluster::with_root(15);
@@ -417,7 +417,7 @@ fn options_are_bounded_and_those_that_are_not_named_stay() {
     }
 }
 
-/// Planted bug: unmount leaves table `secret` alone. Caught.
+/// Guards against unmount leaving rows in the `secret` table.
 #[test]
 fn unmounting_deletes_what_the_mount_held_and_nothing_else() {
     let (mut world, root) = TestCluster::with_root(6);
@@ -448,7 +448,7 @@ fn unmounting_deletes_what_the_mount_held_and_nothing_else() {
     assert_eq!(world.rows::<BackendRows>().len(), 1);
     assert!(!world.unmount(&root, "a").unwrap());
     assert_eq!(world.rows::<Mounts>()[0].value.len(), 1);
-    // A new one at the same path has an id of its own.
+    // A new mount at the same path gets a new ID.
     let again = world.mount(&root, kv("a")).unwrap();
     assert!(
         world
@@ -469,9 +469,10 @@ fn only_root_handles_mounts() {
     ));
 }
 
-/// What clients ask before each call, under policies that speak of secrets alone.
+/// Clients send this preflight request before each call, with policies that mention only secret
+/// paths.
 ///
-/// Planted bug: a right to a path that only begins like the mount's shows the mount. Caught.
+/// Guards against revealing a mount to a caller whose rule merely shares a string prefix with it.
 #[test]
 fn a_mount_is_shown_to_whoever_has_a_right_in_it() {
     let (mut world, root) = TestCluster::with_root(10);
@@ -500,7 +501,7 @@ fn a_mount_is_shown_to_whoever_has_a_right_in_it() {
         let seen = world.read(|context| visible(context, &identify(context, &token)?));
         let seen = seen.unwrap().into_iter();
         let mut seen: Vec<_> = seen.map(|one| one.mount.path.as_str().to_owned()).collect();
-        // Every token has rights in what is built in.
+        // Every token has capabilities in the built-in mounts.
         seen.retain(|at| !BUILT_IN.contains(&at.as_str()));
         assert_eq!(seen, shown, "{policy}");
         for at in ["kv", "kv2", "team/a"] {
@@ -516,7 +517,7 @@ fn a_mount_is_shown_to_whoever_has_a_right_in_it() {
             assert_eq!(said == "OK", wanted, "{policy} {at} {said}");
             assert!(wanted || said == "PERMISSION_DENIED", "{said}");
         }
-        // Whether there is a mount is not told to who has no right there.
+        // A caller without access cannot learn whether a mount exists.
         let none = world
             .read(|context| answering(context, &identify(context, &token)?, &path("nowhere/y")));
         assert_eq!(reason(none), "PERMISSION_DENIED");
@@ -550,7 +551,7 @@ fn a_mount_says_where_it_was_before() {
     });
     let found = found.unwrap().mount;
     assert_eq!((found.path, found.moved_from), (path("b"), Some(path("a"))));
-    // Who asks by some right in it has perhaps none where it was.
+    // A caller with access to the mount may have had none at its old path, so that path is hidden.
     let shown = world.read(|context| {
         let caller = identify(context, &root)?;
         let mut shown = visible(context, &caller)?;
@@ -578,12 +579,12 @@ fn the_table_is_bounded() {
     assert_eq!(reason(world.mount(&root, long)), "INVALID_ARGUMENT");
 }
 
-/// Planted bug: the mount table is only peeked at. Caught.
+/// Guards against reading the mount table without adding it to the read set.
 #[test]
 fn a_call_on_a_path_rests_on_the_mount_table() {
     let (mut world, root) = TestCluster::with_root(9);
     let table = crate::state::key_of::<Mounts>(&());
-    // There is none; it is read; it is known already.
+    // Three cases: no table yet, a cache miss, and a cache hit.
     for expected in ["MOUNT_NOT_FOUND", "OK", "OK"] {
         let view = View::new(&world.store, &world.barrier);
         let path = path("a/b");

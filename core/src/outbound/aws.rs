@@ -1,23 +1,23 @@
-//! Keys and endpoints of AWS, and what its answers say.
+//! AWS credentials, endpoints and response values.
 
 use crate::types::Secret;
 
-/// The region whose endpoints speak for all of AWS but China and the US government's part.
+/// The signing region of the global endpoints, which serve all of AWS except China and GovCloud.
 const MAIN_REGION: &str = "us-east-1";
 
-/// An access key with what belongs to it.
+/// AWS credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AwsKeys {
-    /// Its id, which is no secret.
+    /// The access key ID, which is not secret.
     pub id: String,
-    /// The secret that signs.
+    /// The secret access key.
     pub secret: Secret<String>,
-    /// What temporary keys are shown with.
+    /// The session token of temporary credentials.
     pub session_token: Option<Secret<String>>,
 }
 
 impl AwsKeys {
-    /// These keys.
+    /// Creates credentials from their parts.
     pub fn new(id: &str, secret: &str, session_token: Option<&str>) -> Self {
         Self {
             id: id.to_owned(),
@@ -27,17 +27,18 @@ impl AwsKeys {
     }
 }
 
-/// Where a service is, and for which region calls are signed.
+/// An AWS service endpoint and its signing region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwsEndpoint {
-    /// Its address.
+    /// The endpoint URL.
     pub url: String,
-    /// The region.
+    /// The signing region.
     pub region: String,
 }
 
 impl AwsEndpoint {
-    /// IAM, which each part of AWS has once. `region` tells which part, `url` another address; either may be empty.
+    /// Returns the IAM endpoint of the partition that contains `region`. A non-empty `url`
+    /// overrides the address. `region` may be empty.
     pub fn iam(region: &str, url: &str) -> Self {
         let (host, signed_for) = match region {
             region if region.starts_with("cn-") => {
@@ -51,7 +52,7 @@ impl AwsEndpoint {
         Self::at(url, host, signed_for)
     }
 
-    /// STS: that of a region, or without one the one for all.
+    /// Returns the STS endpoint for `region`, or the global one if `region` is empty.
     pub fn sts(region: &str, url: &str) -> Self {
         match region {
             "" => Self::at(url, "sts.amazonaws.com", MAIN_REGION),
@@ -59,7 +60,7 @@ impl AwsEndpoint {
         }
     }
 
-    /// KMS of a region.
+    /// Returns the KMS endpoint for `region`.
     pub fn kms(region: &str, url: &str) -> Self {
         Self::at(url, &regional("kms", region), region)
     }
@@ -80,23 +81,23 @@ fn regional(service: &str, region: &str) -> String {
     format!("{service}.{region}.amazonaws.com{suffix}")
 }
 
-/// The texts of an answer by the names of their elements, in their order. They may be secrets.
+/// The text values of an AWS response by element name, in document order. They may be secrets.
 #[derive(Clone, Default)]
 pub struct AwsValues(Vec<(String, Secret<String>)>);
 
 impl AwsValues {
-    /// Takes them in.
+    /// Creates the list from name and value pairs.
     pub fn new(values: Vec<(String, Secret<String>)>) -> Self {
         Self(values)
     }
 
-    /// The first text of this name.
+    /// Returns the first value named `name`.
     pub fn get(&self, name: &str) -> Option<&str> {
         let named = self.0.iter().find(|(known, _)| known == name);
         named.map(|(_, value)| value.expose().as_str())
     }
 
-    /// All texts of this name.
+    /// Returns all values named `name`.
     pub fn all<'v>(&'v self, name: &'v str) -> impl Iterator<Item = &'v str> {
         let named = self.0.iter().filter(move |(known, _)| known == name);
         named.map(|(_, value)| value.expose().as_str())

@@ -1,4 +1,4 @@
-//! What is said to other systems. Nobody is called here.
+//! Data types that describe requests to external services. This module makes no network calls.
 
 mod aws;
 
@@ -6,17 +6,18 @@ use zeroize::Zeroizing;
 
 pub use aws::{AwsEndpoint, AwsKeys, AwsValues};
 
-/// A request to another system, over TLS.
+/// An HTTPS request to an external service.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HttpsRequest {
-    /// `GET`, `POST`…
+    /// The HTTP method, such as `GET` or `POST`.
     pub method: &'static str,
-    /// Where to: `https://` and what follows.
+    /// The full URL, starting with `https://`.
     pub url: String,
-    /// Headers. They may hold credentials.
+    /// The request headers, which may contain credentials.
     pub headers: Vec<(String, Zeroizing<String>)>,
-    /// The body.
+    /// The request body.
     pub body: Zeroizing<Vec<u8>>,
-    /// Certificates in PEM of who may have signed that of the server; empty: those of the system.
+    /// PEM-encoded CA certificates for verifying the server. If empty, the system's trust store is
+    /// used.
     pub authorities: String,
 }

@@ -1,5 +1,5 @@
-//! The policies of one token, compiled: an index from paths to grants. It never asks who
-//! the caller is; that went in when it was compiled.
+//! A token's compiled policies: an index from paths to grants. The caller's identity is applied at
+//! compile time, so evaluation does not depend on it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,41 +15,42 @@ use super::template::Identity;
 use crate::types::limits::ACL_RULES_LOOKED_INTO_MAX;
 use crate::types::{PolicyName, UnixMillis};
 
-/// What the policies of one token allow together. Compiled once, asked often.
+/// The combined permissions of a token's policies. Compiled once and queried on every request.
 ///
-/// `Debug` shows counts only.
+/// `Debug` prints only counts.
 pub struct Acl {
     pub(super) root: bool,
-    /// Sorted by path.
+    /// Rules without wildcards, sorted by path, each with its index in `grants`.
     exact: Vec<(Box<str>, usize)>,
     wild: HeadIndex,
-    /// What each rule grants, and where it comes from.
+    /// Each rule's grant and origin.
     pub(super) grants: Vec<(Grant, Source)>,
-    /// The policies that have a name.
+    /// The names of the source policies. Unnamed policies are omitted.
     pub(super) names: Vec<PolicyName>,
-    /// When a rule ends, and others decide.
+    /// The earliest expiry time of any rule, after which the ACL must be compiled again.
     until: Option<UnixMillis>,
-    /// Whether any of them speaks of parameters.
+    /// Whether any rule has parameter constraints.
     judges_parameters: bool,
 }
 
-/// Where a rule comes from: for people who ask why.
+/// The origin of a rule, used to explain denials.
 pub(super) struct Source {
-    /// Its path, with its wildcards.
+    /// The rule's path, including wildcards.
     pub path: Box<str>,
-    /// The policies that have it, by their places among the names.
+    /// The policies that contain the rule, as indexes into the ACL's `names`.
     pub policies: Vec<usize>,
 }
 
 impl Acl {
-    /// Merges policies. With `root` among them it allows everything.
+    /// Merges `policies` into an ACL. If they include `root`, it allows everything.
     ///
-    /// `identity` fills the templates in their paths. A rule whose template it can't fill is
-    /// skipped, a `deny` too: without an identity, with a value that is missing or empty,
-    /// and with one that doesn't fit into one segment. What it does fill in stands for
-    /// itself: `*` and `+` in it are ordinary characters.
+    /// `identity` fills the templates in rule paths. A rule whose template cannot be filled is
+    /// skipped, even a `deny` rule. That happens if there is no identity, or if a value is missing,
+    /// empty or not a single valid segment. Substituted values are literal: `*` and `+` in them are
+    /// not wildcards.
     ///
-    /// Rules that have ended by `now` aren't there; [`Self::is_current`] tells when the next one ends.
+    /// Rules that have expired by `now` are omitted. Use [`Self::is_current`] to detect later
+    /// expiry.
     pub fn compile(policies: &[&Policy], identity: Option<&Identity>, now: UnixMillis) -> Self {
         let mut merged: BTreeMap<Pattern, (Grant, Vec<usize>)> = BTreeMap::new();
         let mut names = Vec::new();
@@ -98,22 +99,23 @@ impl Acl {
         }
     }
 
-    /// Whether it is still what [`Self::compile`] would make.
+    /// Returns whether no rule has expired since the ACL was compiled.
     pub fn is_current(&self, now: UnixMillis) -> bool {
         self.until.is_none_or(|until| now < until)
     }
 
-    /// Whether any rule speaks of parameters: if none does, nobody has to look at them.
+    /// Returns whether any rule constrains parameters. If none does, the caller can skip collecting
+    /// them.
     pub fn judges_parameters(&self) -> bool {
         self.judges_parameters && !self.root
     }
 
-    /// What `sys/capabilities` shows for a path, sorted: `["root"]`, the capabilities of the
-    /// rule that decides, or `["deny"]` where none grants anything.
+    /// Returns what `sys/capabilities` reports for a path: `["root"]`, the sorted capabilities of
+    /// the deciding rule, or `["deny"]` if nothing is granted.
     ///
-    /// The path is as a person may write it: slashes before it are dropped, and with a slash
-    /// at its end it is also looked up without, as for a list. One that isn't canonical shows
-    /// `["deny"]`, because no call on it is allowed.
+    /// `path` is user input. Leading slashes are dropped, and a path with a trailing slash is also
+    /// looked up without it, as for a list. A non-canonical path returns `["deny"]`, because no
+    /// request on it is allowed.
     pub fn capabilities(&self, path: &str) -> Vec<&'static str> {
         if self.root {
             return vec!["root"];
@@ -130,9 +132,11 @@ impl Acl {
         }
     }
 
-    /// Whether anything is allowed at a folder or in it: whether some rule that decides on a
-    /// path there grants something. Of so many rules with wildcards that others may stand in front
-    /// of them all, some that grant something are taken to decide somewhere.
+    /// Returns whether the ACL allows any operation at or under `prefix`.
+    ///
+    /// A granting wildcard rule counts only if other rules do not shadow it completely. That check
+    /// is limited to [`ACL_RULES_LOOKED_INTO_MAX`] rules; any further granting rule is assumed to
+    /// apply.
     pub fn reaches(&self, folder: &str) -> bool {
         if self.root {
             return true;
@@ -147,13 +151,14 @@ impl Acl {
         let exact = self.exact.get(from..).unwrap_or_default().iter();
         let mut inside = exact.take_while(|(path, _)| path.starts_with(&*folder));
         let decides = |path: &String| {
-            // With a slash at its end it is a folder to a list, and a path of its own to all else.
+            // A list treats a trailing slash as a directory, and other operations treat it as part
+            // of the path. Check both.
             let mut rules = [true, false]
                 .into_iter()
                 .filter_map(|list| self.grant(path, list));
             rules.any(|grant| !grant.capabilities.grants_nothing())
         };
-        // A rule that denies decides nothing in favour of anyone, and isn't asked.
+        // Rules that grant nothing cannot make the prefix accessible, so skip them.
         let wild = self
             .wild
             .inside(&folder)
@@ -168,7 +173,7 @@ impl Acl {
             || wild.any(|reached| reached)
     }
 
-    /// What the rule that decides on a list demands of its answer; `None` if that is nothing.
+    /// Returns the restrictions that the deciding rule places on listing `prefix`, if any.
     pub fn list_rules(&self, folder: &str) -> Option<ListRules<'_>> {
         let folder = [folder.trim_end_matches('/'), "/"].concat();
         let demands = match self.grant(&folder, true) {
@@ -183,14 +188,15 @@ impl Acl {
         })
     }
 
-    /// What the one rule that decides grants.
+    /// Returns the grant of the deciding rule.
     pub(super) fn grant(&self, path: &str, folder: bool) -> Option<&Grant> {
         let (grant, _) = self.grants.get(self.find(path, folder)?)?;
         Some(grant)
     }
 
-    /// The one rule that decides. With `folder`, a path that ends in a slash may also be
-    /// meant by a rule without it; what is exact goes first, the slash goes before none.
+    /// Returns the index of the deciding rule. If `is_list` is true, a path with a trailing slash
+    /// also matches rules without it. Exact rules win over wildcards, and within each kind a match
+    /// with the slash wins.
     pub(super) fn find(&self, path: &str, folder: bool) -> Option<usize> {
         let bare = path.strip_suffix('/').filter(|_| folder);
         self.exact(path)
@@ -208,27 +214,27 @@ impl Acl {
     }
 }
 
-/// What a policy demands of the answer to a list.
+/// The restrictions that a policy places on a list response.
 pub struct ListRules<'a> {
     acl: &'a Acl,
-    /// With a slash at its end.
+    /// The listed path, with a trailing slash.
     folder: String,
     demands: &'a Demands,
 }
 
 impl ListRules<'_> {
-    /// The most names of a page.
+    /// Returns the maximum number of names per page.
     pub fn page_rows(&self) -> Option<NonZeroU32> {
         self.demands.page_rows
     }
 
-    /// Whether some names may not be shown.
+    /// Returns whether the response must be filtered.
     pub fn hides(&self) -> bool {
         self.demands.shown.is_some()
     }
 
-    /// Whether a name may be shown: where the rule says so, whoever lists must be allowed to read it, or to
-    /// list it if it is a folder.
+    /// Returns whether `name` may appear in the response. If the rule filters, the caller must be
+    /// allowed to read the entry, or to list it if it is a directory.
     pub fn shows(&self, name: &str) -> bool {
         let Some(template) = &self.demands.shown else {
             return true;

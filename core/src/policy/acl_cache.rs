@@ -1,9 +1,9 @@
-//! From the policies of a token, as they are kept, to what they grant. What was compiled
-//! before is found by the revisions of its policies, so that it can't be older than they are.
+//! Loads a token's stored policies and compiles them into an ACL. Cached ACLs are checked against
+//! the revisions of their policies, so they are never stale.
 
 #![expect(
     clippy::disallowed_types,
-    reason = "the cache is shared by the threads of the layer above, and decides nothing"
+    reason = "the cache is shared between the server's threads and does not affect results"
 )]
 
 use std::{
@@ -25,18 +25,18 @@ use crate::{
     },
 };
 
-/// The row of a policy.
+/// Returns the storage key of a policy.
 pub fn key_of_policy(barrier: &Barrier, name: &PolicyName) -> NameHash {
-    // No path has a segment with a control character: a policy and a path of the same name
-    // look different on disk.
+    // Path segments cannot contain control characters, so a policy never hashes like a path with
+    // the same name.
     let policies = barrier.name_hash(&NameHash::ROOT, "\0policy");
     barrier.name_hash(&policies, name.as_str())
 }
 
-/// A policy's text: as it was written, or built in; `None` if there is none of this name.
+/// Returns a policy's stored or built-in text, or `None` if the policy does not exist.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn text(view: &View<'_>, name: &PolicyName) -> Result<Option<String>, ReadError> {
     if *name == PolicyName::response_wrapping() {
         return Ok(Some(RESPONSE_WRAPPING_POLICY_TEXT.to_owned()));
@@ -49,10 +49,10 @@ pub fn text(view: &View<'_>, name: &PolicyName) -> Result<Option<String>, ReadEr
     })
 }
 
-/// Whether there is a policy of this name.
+/// Returns whether the policy exists.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn exists(view: &View<'_>, name: &PolicyName) -> Result<bool, ReadError> {
     if name.is_root() || *name == PolicyName::default_policy() {
         return Ok(true);
@@ -61,19 +61,20 @@ pub fn exists(view: &View<'_>, name: &PolicyName) -> Result<bool, ReadError> {
     Ok(row.is_some())
 }
 
-/// What was compiled from which revisions of which rows.
+/// A compiled policy set, with the rows and revisions that it was compiled from.
 struct Compiled {
     rows: Vec<NameHash>,
     revisions: Vec<Option<u64>>,
-    /// What they grant to who has no entity.
+    /// The ACL for tokens without an entity.
     acl: Arc<Acl>,
-    /// All of them if any has a template, which each entity fills in its own way; else none.
+    /// The parsed policies if any has a template, so that they can be compiled again for each
+    /// entity. Otherwise empty.
     templates: Vec<Policy>,
-    /// Bytes of the texts that it was compiled from.
+    /// The total size of the policy texts in bytes.
     size: usize,
 }
 
-/// What was compiled for an entity.
+/// An ACL whose templates were filled for one entity.
 #[derive(Clone)]
 struct Filled {
     entity: Arc<EntityRecord>,
@@ -81,11 +82,12 @@ struct Filled {
     acl: Arc<Acl>,
 }
 
-/// What is kept, and how much it is.
+/// The cache's entries and their total size.
 #[derive(Default)]
 struct Known {
     sets: BTreeMap<PolicySet, Arc<Compiled>>,
-    /// The last one of each entity: nearly all of its tokens have the same policies.
+    /// The latest ACL of each entity. One is enough, because an entity's tokens nearly always have
+    /// the same policies.
     entities: BTreeMap<EntityId, Filled>,
     size: usize,
 }
@@ -106,9 +108,9 @@ impl Known {
         }
     }
 
-    /// Counts one more of this size, in the place of one that had the other. Few have so many sets of
-    /// policies and entities in use, or such large ones, that all others must go; whoever has pays by
-    /// compiling again.
+    /// Accounts for a new entry of `size` bytes that replaces one of `replaced` bytes, and returns
+    /// whether it fits. When a limit is reached, the whole cache is cleared. That is rare, and
+    /// costs only recompilation.
     fn has_room(&mut self, replaced: usize, size: usize) -> bool {
         self.size = self.size.saturating_sub(replaced);
         let is_full = self.sets.len() + self.entities.len() >= ACLS_KEPT_MAX;
@@ -121,9 +123,9 @@ impl Known {
     }
 }
 
-/// What was compiled lately. It saves work and decides nothing: an entry counts only for the
-/// revisions that it was compiled from. It holds policies in clear: it goes when the node is
-/// sealed.
+/// A cache of recently compiled ACLs. It affects only performance: an entry is used only at the
+/// revisions that it was compiled from. It holds plaintext policies, so it is dropped when the node
+/// seals.
 pub struct AclCache {
     root: Arc<Acl>,
     compiled: Mutex<Known>,
@@ -145,12 +147,14 @@ impl fmt::Debug for AclCache {
 }
 
 impl AclCache {
-    /// What these policies grant at `now`, as the view shows them, with those of an entity, which also
-    /// fills their templates. A policy that doesn't exist grants nothing. The view notes each of them as
-    /// read, those that don't exist too.
+    /// Returns the ACL for `policies` as of `view` and `now`. If `entity` is given, its policies
+    /// are added and it fills the templates.
+    ///
+    /// A missing policy grants nothing. Every policy enters the view's read set, including missing
+    /// ones.
     ///
     /// # Errors
-    /// The state can't be read, or holds a text that isn't a policy.
+    /// Storage cannot be read, or a stored policy cannot be parsed.
     pub fn of(
         &self,
         view: &View<'_>,
@@ -173,7 +177,8 @@ impl AclCache {
         })
     }
 
-    /// The same for an entity, whose templates no other one may fill.
+    /// Returns the ACL with templates filled for `entity`. It must never be shared with another
+    /// entity.
     fn filled(&self, entity: &Arc<EntityRecord>, from: Arc<Compiled>, now: UnixMillis) -> Arc<Acl> {
         let kept = self.known().entities.get(&entity.id).cloned();
         let fits = |kept: &Filled| Arc::ptr_eq(&kept.from, &from) && kept.entity == *entity;
@@ -231,7 +236,7 @@ impl AclCache {
     }
 }
 
-/// Who an entity is, to fill templates with.
+/// Converts an entity to the values that fill policy templates.
 fn identity(entity: &EntityRecord) -> Identity {
     let texts = |meta: &Meta| {
         let entries = meta.iter();
@@ -256,7 +261,7 @@ fn identity(entity: &EntityRecord) -> Identity {
     }
 }
 
-/// Parses them, and says how many bytes of text they are.
+/// Reads and parses the policies. Also returns the total size of their texts in bytes.
 fn read(view: &View<'_>, policies: &PolicySet) -> Result<(Vec<Policy>, usize), ReadError> {
     let (mut parsed, mut size) = (Vec::new(), 0);
     for name in policies.iter() {

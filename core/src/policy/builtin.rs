@@ -1,7 +1,6 @@
-//! The policies that come with every cluster. `root` has no text: it is [`super::Policy::root`].
+//! The built-in policies. `root` has no text; see [`super::Policy::root`].
 
-/// What the policy `default` says until an operator changes it: what a token needs to look
-/// after itself.
+/// The text of the `default` policy until an operator changes it. It lets a token manage itself.
 pub const DEFAULT_POLICY_TEXT: &str = r#"# A token may look at itself, renew itself and end itself.
 path "auth/token/lookup-self" {
   capabilities = ["read"]
@@ -80,8 +79,8 @@ path "identity/oidc/provider/+/authorize" {
 }
 "#;
 
-/// What a wrapping token may do: open its answer, or give it up. Nobody can change it, or give it to another
-/// token.
+/// The policy of wrapping tokens, which can only unwrap, look up, rewrap or discard their response.
+/// It cannot be changed or attached to another token.
 pub const RESPONSE_WRAPPING_POLICY_TEXT: &str = r#"# A wrapping token opens its answer, once.
 path "sys/wrapping/unwrap" {
   capabilities = ["update"]

@@ -1,31 +1,31 @@
-//! What a rule may grant, and what a caller may ask for. Two closed lists; nothing here
-//! decides.
+//! The capabilities that a rule can grant, and the operations that a caller can request.
 
-/// A right that a rule grants on its path. `root` is none: only the policy root has it.
+/// A capability that a rule grants on its path. `root` is not a capability; only the root policy
+/// has that privilege.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Capability {
-    /// Write what doesn't exist yet.
+    /// Write data that does not exist yet.
     Create,
-    /// Delete.
+    /// Delete data.
     Delete,
-    /// Nothing at all, whatever else is granted on the same path.
+    /// Deny all access, overriding any other capability on the same path.
     Deny,
     /// List one level.
     List,
-    /// Change parts of what exists.
+    /// Partially update existing data.
     Patch,
-    /// Read.
+    /// Read data.
     Read,
-    /// List all levels.
+    /// List recursively.
     Scan,
-    /// Use root-protected paths, together with the right for the operation itself.
+    /// Access root-protected paths. The operation's own capability is also required.
     Sudo,
-    /// Write what exists.
+    /// Write existing data.
     Update,
 }
 
 impl Capability {
-    /// All of them, in the order of their names.
+    /// All capabilities, sorted by name.
     pub const ALL: [Self; 9] = [
         Self::Create,
         Self::Delete,
@@ -38,12 +38,12 @@ impl Capability {
         Self::Update,
     ];
 
-    /// Reads its name, in lower case; `None` for anything else, `root` included.
+    /// Parses a lower-case capability name. Returns `None` for anything else, including `root`.
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|one| one.as_str() == text)
     }
 
-    /// Its name.
+    /// Returns the capability's name.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Create => "create",
@@ -65,26 +65,26 @@ impl Capability {
 
 /// A set of capabilities.
 ///
-/// Invariant: `deny` is in it alone or not at all.
+/// Invariant: if the set contains `deny`, it contains nothing else.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CapabilitySet(u16);
 
 impl CapabilitySet {
-    /// No capability.
+    /// The empty set.
     pub const EMPTY: Self = Self(0);
     const DENY: Self = Self(Capability::Deny.bit());
 
-    /// Whether `capability` is in it.
+    /// Returns whether the set contains `capability`.
     pub const fn contains(self, capability: Capability) -> bool {
         self.0 & capability.bit() != 0
     }
 
-    /// Whether it grants nothing: empty, or `deny`.
+    /// Returns whether the set is empty or `deny`.
     pub const fn grants_nothing(self) -> bool {
         self.0 == 0 || self.0 == Self::DENY.0
     }
 
-    /// Both together; `deny` in either swallows the rest.
+    /// Returns the union, or only `deny` if either set contains it.
     #[must_use]
     pub const fn union(self, other: Self) -> Self {
         let both = self.0 | other.0;
@@ -95,7 +95,7 @@ impl CapabilitySet {
         }
     }
 
-    /// The capabilities, in the order of their names.
+    /// Iterates over the capabilities, sorted by name.
     pub fn iter(self) -> impl Iterator<Item = Capability> {
         let has = move |one: &Capability| self.contains(*one);
         Capability::ALL.into_iter().filter(has)
@@ -109,30 +109,30 @@ impl FromIterator<Capability> for CapabilitySet {
     }
 }
 
-/// What a caller asks to do with a path.
+/// An operation that a caller requests on a path.
 ///
-/// Writing is `Create` or `Update` by whether the thing exists, as the engine says; renewing,
-/// revoking and other actions are `Update`.
+/// A write is `Create` or `Update` depending on whether the backend reports that the target exists.
+/// Renewal, revocation and other actions are `Update`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Write what doesn't exist yet.
+    /// Write data that does not exist yet.
     Create,
-    /// Read.
+    /// Read data.
     Read,
-    /// Write what exists, or act.
+    /// Write existing data, or perform an action.
     Update,
-    /// Change parts of what exists.
+    /// Partially update existing data.
     Patch,
-    /// Delete.
+    /// Delete data.
     Delete,
     /// List one level.
     List,
-    /// List all levels.
+    /// List recursively.
     Scan,
 }
 
 impl Operation {
-    /// All of them.
+    /// All operations.
     pub const ALL: [Self; 7] = [
         Self::Create,
         Self::Read,
@@ -143,7 +143,7 @@ impl Operation {
         Self::Scan,
     ];
 
-    /// The capability that it needs.
+    /// Returns the capability that this operation requires.
     pub const fn needs(self) -> Capability {
         match self {
             Self::Create => Capability::Create,
@@ -156,13 +156,13 @@ impl Operation {
         }
     }
 
-    /// Whether its path is a folder, whose trailing slash may be left out.
+    /// Returns whether this is a listing operation, whose path may omit the trailing slash.
     pub const fn lists(self) -> bool {
         matches!(self, Self::List | Self::Scan)
     }
 
-    /// Whether constraints on parameters apply: not to deleting and listing, as with the
-    /// peers.
+    /// Returns whether parameter constraints apply. As in Vault and OpenBao, they do not apply to
+    /// deleting or listing.
     pub const fn has_parameters(self) -> bool {
         matches!(self, Self::Create | Self::Read | Self::Update | Self::Patch)
     }

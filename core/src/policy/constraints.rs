@@ -1,29 +1,30 @@
-//! What a rule demands of parameters.
+//! A rule's constraints on request parameters. See `parameters` for the raw and parsed forms of a
+//! request.
 //!
-//! **Required** and **allowed** go by what the caller sent, as with Vault and OpenBao: a value is allowed in the
-//! spellings that the rule lists. It is also allowed as it is taken: 28,800 stands for every way to write
-//! eight hours. Where a caller has no spelling of its own (a duration over gRPC is no text), a value is
-//! allowed that means what the rule lists.
+//! **Required** and **allowed** parameters are checked against the raw form, as in Vault and
+//! OpenBao: a value is allowed if the rule lists that spelling. It is also allowed if the rule
+//! lists its parsed value, so 28800 allows every spelling of eight hours. If there is no raw form
+//! (a gRPC duration is not a string), any value equivalent to a listed one is allowed.
 //!
-//! **Denied** is what is sent or taken under a denied name, with a value that means a denied one, alone
-//! or in a list: no other spelling and no older name of a field leads around a rule.
+//! **Denied** parameters are checked against both forms, and match any equivalent value, alone or
+//! in a list. A different spelling or a legacy field name therefore cannot bypass a rule.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
 use super::parameters::{Parameters, Reading, Taken, Value};
 
-/// Values by name: the name in lower case; no values stand for any value.
+/// Values by lower-case parameter name. An empty list matches any value.
 pub(super) type ValuesByName = BTreeMap<String, Vec<Value<'static>>>;
 
-/// The name that stands for all names.
+/// The wildcard parameter name.
 const ANY_NAME: &str = "*";
 
-/// What a rule demands of parameters. Empty parts demand nothing.
+/// A rule's parameter constraints. An empty field imposes no constraint.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Constraints {
     pub allowed: ValuesByName,
     pub denied: ValuesByName,
-    /// Names in lower case, sorted, each once.
+    /// Lower-case names, sorted and deduplicated.
     pub required: Vec<String>,
 }
 
@@ -32,12 +33,13 @@ impl Constraints {
         self.allowed.is_empty() && self.denied.is_empty() && self.required.is_empty()
     }
 
-    /// Whether a request with these parameters may pass. Denied beats allowed.
+    /// Returns whether the parameters satisfy the constraints. Denied takes precedence over
+    /// allowed.
     pub fn admit(&self, parameters: &Parameters<'_>) -> bool {
         if parameters.unreadable {
             return false;
         }
-        // A required name counts only as it is written: engines read exactly that one.
+        // Required names are case-sensitive, because backends read only the exact name.
         let present = |name: &String| match &parameters.sent {
             Some(sent) => sent.iter().any(|(given, _)| given == name),
             None => parameters.taken.iter().any(|taken| taken.name == *name),
@@ -45,7 +47,7 @@ impl Constraints {
         if !self.required.iter().all(present) {
             return false;
         }
-        // Who sends nothing is asked for nothing, whatever it is taken for.
+        // A request without parameters passes, whatever values the server fills in for it.
         let is_empty = match &parameters.sent {
             Some(sent) => sent.is_empty(),
             None => parameters.taken.is_empty(),
@@ -53,7 +55,7 @@ impl Constraints {
         is_empty || !self.deny(parameters) && self.allow(parameters)
     }
 
-    /// Whether parameters may pass, whatever else is required.
+    /// Like [`Self::allows`], but ignores required parameters.
     pub fn admit_some(&self, parameters: &Parameters<'_>) -> bool {
         !parameters.unreadable && !self.deny(parameters) && self.allow(parameters)
     }
@@ -97,7 +99,8 @@ impl Constraints {
             };
             allowed(name, &|values| listed(value, values) || as_taken(values))
         });
-        // What was sent under another name, where that may hold anything, is held to the values of its own.
+        // A parameter that was sent under an unrestricted alias must still satisfy the values
+        // allowed for its canonical name.
         let mut renamed = taken.iter().filter(|taken| {
             let is_bounded = self.allowed.contains_key(lower(&taken.name).as_ref());
             is_bounded && !sent.iter().any(|(name, _)| *name == taken.name)
@@ -105,8 +108,9 @@ impl Constraints {
         as_sent && renamed.all(meant)
     }
 
-    /// Takes those of another rule on the same path in: names and values come together, no
-    /// values (any) win, and a rule without constraints doesn't lift those of another.
+    /// Merges the constraints of another rule on the same path. Names and values are combined, an
+    /// empty list (any value) wins, and an unconstrained rule does not lift another rule's
+    /// constraints.
     pub fn merge(&mut self, other: &Self) {
         merge_values(&mut self.allowed, &other.allowed);
         merge_values(&mut self.denied, &other.denied);
@@ -150,16 +154,16 @@ fn matches(pattern: &Value<'_>, value: &Value<'_>) -> bool {
     }
 }
 
-/// Which items of a list make it mean what a single value does.
+/// How a list parameter is compared with a single value in a rule.
 #[derive(Clone, Copy)]
 enum Items {
-    /// One of them.
+    /// Any item may match.
     Any,
-    /// The only one.
+    /// The list must have exactly one item, which matches.
     Only,
 }
 
-/// Whether a parameter means what a value in a rule does.
+/// Returns whether a parsed parameter is equivalent to a value in a rule.
 fn means(rule: &Value<'_>, taken: &Taken<'_>, items: Items) -> bool {
     let value = &taken.value;
     if taken.reading == Reading::Verbatim {
@@ -167,7 +171,7 @@ fn means(rule: &Value<'_>, taken: &Taken<'_>, items: Items) -> bool {
     }
     match (&taken.reading.read(rule), value) {
         (Value::List(rule), Value::List(items)) => {
-            // In any order, and however often each is named.
+            // Compare as sets, ignoring order and duplicates.
             let within = |some: &[Value<'_>], all: &[Value<'_>]| {
                 some.iter().all(|one| all.iter().any(|other| one == other))
             };
@@ -185,8 +189,8 @@ fn means(rule: &Value<'_>, taken: &Taken<'_>, items: Items) -> bool {
     }
 }
 
-/// A `*` at an end of a value stands for anything there, as with Vault and OpenBao; a lone one is
-/// an ordinary character.
+/// Matches a value against a pattern. As in Vault and OpenBao, a leading or trailing `*` is a
+/// wildcard, but a lone `*` is literal.
 fn glob(pattern: &str, text: &str) -> bool {
     if pattern.len() < 2 {
         return pattern == text;

@@ -1,5 +1,5 @@
-//! The decision on one call, and the [`Permit`] that only it makes. What is allowed is what
-//! a rule says; nothing else is.
+//! Evaluates one request against an ACL and produces a [`Permit`]. Anything that no rule allows is
+//! denied.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -9,10 +9,10 @@ use super::capability::{Capability, Operation};
 use super::parameters::Parameters;
 use crate::types::Ttl;
 
-/// The right to one operation on one path. Only [`Acl::decide`] makes one, and it can't be
-/// copied: code that demands it can't be reached without a decision.
+/// Proof that one operation on one path is allowed. Only [`Acl::decide`] creates one, and it cannot
+/// be copied, so code that requires a permit cannot run without authorization.
 ///
-/// It names what was decided on; whoever takes it acts on that path, not on another.
+/// The holder must act only on the path that the permit names.
 pub struct Permit<'p> {
     operation: Operation,
     path: &'p str,
@@ -21,22 +21,22 @@ pub struct Permit<'p> {
 }
 
 impl<'p> Permit<'p> {
-    /// The operation that was decided on.
+    /// Returns the permitted operation.
     pub const fn operation(&self) -> Operation {
         self.operation
     }
 
-    /// The path that was decided on, as it was asked for.
+    /// Returns the permitted path, as requested.
     pub const fn path(&self) -> &'p str {
         self.path
     }
 
-    /// Whether it is good for a root-protected path too.
+    /// Returns whether the permit also covers a root-protected path.
     pub const fn sudo(&self) -> bool {
         self.sudo
     }
 
-    /// The bounds within which the answer has to be wrapped; the caller enforces them.
+    /// Returns the bounds on the response wrapping TTL. The caller must enforce them.
     pub const fn wrapping(&self) -> WrappingBounds {
         self.wrapping
     }
@@ -50,36 +50,36 @@ impl fmt::Debug for Permit<'_> {
     }
 }
 
-/// Why a call isn't allowed. For logs and tests; callers get one answer for all.
+/// The reason why an ACL denied a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The path isn't canonical.
-    #[error("the path isn't canonical")]
+    /// The path is not canonical.
+    #[error("the path is not canonical")]
     Path,
-    /// No rule is about the path.
-    #[error("no rule is about the path")]
+    /// No rule matches the path.
+    #[error("no rule matches the path")]
     NoRule,
-    /// The rule that decides denies the path.
+    /// The deciding rule denies the path.
     #[error("the path is denied")]
     Denied,
-    /// The rule that decides doesn't grant the operation.
-    #[error("the operation isn't granted")]
+    /// The deciding rule does not grant the operation.
+    #[error("the operation is not granted")]
     Operation,
-    /// The rule that decides demands the consent of others, which nobody can give yet.
-    #[error("the policy demands a consent that can't be given yet")]
+    /// The deciding rule requires MFA or control group approval, which are not supported.
+    #[error("the policy requires MFA or a control group, which are not supported")]
     Consent,
-    /// The rule that decides doesn't admit the parameters.
-    #[error("the parameters aren't allowed")]
+    /// The parameters violate the deciding rule's constraints.
+    #[error("the parameters are not allowed")]
     Parameters,
-    /// The rule that decides doesn't grant `sudo`, which the path needs beside the operation.
-    #[error("the path needs sudo, too")]
+    /// The path is root-protected, and the deciding rule does not grant `sudo`.
+    #[error("the path also requires sudo")]
     Sudo,
-    /// The rule that decides gives the answer wrapped alone.
-    #[error("the answer may only be given wrapped")]
+    /// The deciding rule requires response wrapping.
+    #[error("the response must be wrapped")]
     Wrapping,
 }
 
-/// What was decided on a call.
+/// The result of evaluating a request against an ACL.
 #[derive(Debug)]
 #[must_use]
 pub struct Decision<'p> {
@@ -88,42 +88,43 @@ pub struct Decision<'p> {
 }
 
 impl<'p> Decision<'p> {
-    /// Whether the operation is allowed. A root-protected path needs [`Self::sudo`] too.
+    /// Returns whether the operation is allowed. A root-protected path also requires
+    /// [`Self::sudo`].
     pub const fn allowed(&self) -> bool {
         self.outcome.is_ok()
     }
 
-    /// Whether the rule that decides grants `sudo`, or the token is root.
+    /// Returns whether the deciding rule grants `sudo`, or the token is root.
     pub const fn sudo(&self) -> bool {
         self.sudo
     }
 
-    /// Why it isn't allowed.
+    /// Returns the reason for a denial.
     pub fn refusal(&self) -> Option<Refusal> {
         self.outcome.as_ref().err().copied()
     }
 
-    /// The right, if there is one.
+    /// Returns the permit, or the reason for the denial.
     pub fn into_permit(self) -> Result<Permit<'p>, Refusal> {
         self.outcome
     }
 }
 
-/// Bounds on the TTL of a wrapped answer. With either of them the answer must be wrapped.
+/// Bounds on the response wrapping TTL. If either is set, the response must be wrapped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WrappingBounds {
-    /// The shortest; never zero.
+    /// The minimum TTL. Never zero.
     pub min: Option<Ttl>,
-    /// The longest; never zero.
+    /// The maximum TTL. Never zero.
     pub max: Option<Ttl>,
 }
 
 impl WrappingBounds {
-    /// Whether an answer may be wrapped for `asked`; `None` asks for no wrapping.
+    /// Returns whether the `requested` wrapping TTL is allowed. `None` means an unwrapped response.
     pub fn admit(self, asked: Option<Ttl>) -> bool {
         match asked {
             None => self.min.is_none() && self.max.is_none(),
-            // Bounds that exclude each other exclude every TTL.
+            // If `min` exceeds `max`, no TTL is allowed.
             Some(ttl) => {
                 self.min.is_none_or(|min| ttl >= min) && self.max.is_none_or(|max| ttl <= max)
             }
@@ -134,7 +135,7 @@ impl WrappingBounds {
         matches!((self.min, self.max), (Some(min), Some(max)) if max < min)
     }
 
-    /// The shorter of each two.
+    /// Takes the shorter minimum and the shorter maximum.
     pub(super) fn merge(self, other: Self) -> Self {
         let shorter = |a: Option<Ttl>, b: Option<Ttl>| match (a, b) {
             (Some(a), Some(b)) => Some(a.min(b)),
@@ -148,11 +149,11 @@ impl WrappingBounds {
 }
 
 impl Acl {
-    /// Decides on one call.
+    /// Evaluates one request.
     ///
-    /// `path` is the canonical path without a leading slash; for [`Operation::List`] and
-    /// [`Operation::Scan`] a slash at its end may be there or not, it means the same. Without
-    /// `parameters` the call has none. Constraints on them don't apply to every operation:
+    /// `path` must be canonical, without a leading slash. For [`Operation::List`] and
+    /// [`Operation::Scan`], a trailing slash is optional. `None` for `parameters` means that the
+    /// request has none. Parameter constraints apply only to some operations; see
     /// [`Operation::has_parameters`].
     pub fn decide<'p>(
         &self,
@@ -179,7 +180,7 @@ impl Acl {
         if self.root {
             return permit(true, WrappingBounds::default());
         }
-        // A list is of a folder, however it is written.
+        // A list path is a directory, with or without its trailing slash.
         let folder = operation.lists();
         let looked_up = if folder && !path.ends_with('/') {
             Cow::Owned([path, "/"].concat())
@@ -209,12 +210,12 @@ impl Acl {
     }
 }
 
-/// Whether this is the one spelling of a path: what [`crate::types::Path`] takes, but of any
-/// length, and with one slash at its end at most.
+/// Returns whether `path` is canonical: valid as a [`crate::types::Path`], except that it may have
+/// any length and one trailing slash.
 pub(super) fn is_canonical(path: &str) -> bool {
     let segments = path.strip_suffix('/').unwrap_or(path);
     let proper = |segment: &str| !matches!(segment, "" | "." | "..");
-    // Control characters beyond ASCII begin with the byte 0xc2; most paths have none.
+    // Fast path: in UTF-8, non-ASCII control characters start with 0xc2, and most paths have none.
     let suspicious = |byte: u8| byte < 0x20 || byte == 0x7f || byte == 0xc2;
     segments.split('/').all(proper)
         && (!path.bytes().any(suspicious) || !path.chars().any(char::is_control))

@@ -1,22 +1,23 @@
-//! What a rule demands of lists, and of others than the caller.
+//! A rule's list restrictions and approval requirements.
 
 use std::num::NonZeroU32;
 
-/// What a rule demands beside capabilities and parameters.
+/// A rule's requirements other than capabilities, parameters and wrapping.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Demands {
-    /// Others have to agree, or a further factor is to be shown. Nobody can do that yet: what demands it
-    /// is denied.
+    /// Whether the rule sets `mfa_methods` or `control_group`. Neither is supported yet, so such
+    /// requests are denied.
     pub consent: bool,
-    /// Lists come in pages of at most so many names.
+    /// The maximum page size of a list (`pagination_limit`).
     pub page_rows: Option<NonZeroU32>,
-    /// Lists show only what the caller may read at the path that this makes of a name.
+    /// If set, a list includes a name only if the caller may read the path that this template
+    /// builds from it.
     pub shown: Option<NamePath>,
 }
 
 impl Demands {
-    /// Takes those of another rule on the same path in: the stricter ones hold. Of two templates the first
-    /// one does, as with Vault and OpenBao.
+    /// Merges the requirements of another rule on the same path. The stricter one wins. Of two
+    /// filter templates, the first wins, as in Vault and OpenBao.
     pub fn merge(&mut self, other: &Self) {
         self.consent |= other.consent;
         self.page_rows = match (self.page_rows, other.page_rows) {
@@ -29,8 +30,8 @@ impl Demands {
     }
 }
 
-/// A path made of the folder that is listed and a name in it: `{{ .path }}{{ .key }}`, with
-/// `| replace "a" "b"` behind either.
+/// A `list_scan_response_keys_filter_path` template, such as `{{ .path }}{{ .key }}`. `.path` is
+/// the listed directory and `.key` an entry in it. Either may be followed by `| replace "a" "b"`.
 #[derive(Clone, PartialEq)]
 pub(super) struct NamePath(Vec<Piece>);
 
@@ -42,7 +43,7 @@ enum Piece {
 }
 
 impl NamePath {
-    /// Reads a template; `None` if it holds anything else, or no name.
+    /// Parses a template. Returns `None` if it uses unsupported syntax or lacks `.key`.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split("{{");
         let mut pieces = vec![Piece::Text(parts.next()?.to_owned())];
@@ -62,7 +63,7 @@ impl NamePath {
         named.then_some(Self(pieces))
     }
 
-    /// The path for a name in a folder, which ends in a slash.
+    /// Builds the path for entry `name` in `directory`, which must end in a slash.
     pub fn of(&self, folder: &str, name: &str) -> String {
         let mut path = String::new();
         for piece in &self.0 {
@@ -76,7 +77,7 @@ impl NamePath {
     }
 }
 
-/// `replace "a" "b"`
+/// Parses a `replace "a" "b"` step.
 fn replacement(step: &str) -> Option<(String, String)> {
     let rest = step
         .strip_prefix("replace")?

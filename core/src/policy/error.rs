@@ -1,5 +1,5 @@
-//! Why a policy text was refused, and where. For whoever wrote the text: `Display` may name
-//! its words, `Debug` (which could reach a log) doesn't.
+//! Policy parse errors. `Display` is for the policy's author and may quote the text. `Debug` could
+//! reach a log, so it does not.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::types::limits::{
     POLICY_PARAMETERS_MAX, POLICY_PATH_BYTES_MAX, POLICY_PATHS_MAX, POLICY_TEXT_BYTES_MAX,
 };
 
-/// Why a policy text was refused, and where.
+/// An error in a policy's text, with its location.
 pub struct PolicyError {
     pub(super) kind: PolicyErrorKind,
     pub(super) at: Option<Position>,
@@ -19,84 +19,86 @@ pub struct PolicyError {
     pub(super) word: Option<String>,
 }
 
-/// What is wrong with a policy text.
+/// The kind of a [`PolicyError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyErrorKind {
-    /// Over [`POLICY_TEXT_BYTES_MAX`].
-    #[error("a policy has at most {POLICY_TEXT_BYTES_MAX} bytes")]
+    /// The text exceeds [`POLICY_TEXT_BYTES_MAX`].
+    #[error("a policy must not exceed {POLICY_TEXT_BYTES_MAX} bytes")]
     TextTooLong,
-    /// Over [`POLICY_PATHS_MAX`].
-    #[error("a policy has at most {POLICY_PATHS_MAX} paths")]
+    /// The number of rules exceeds [`POLICY_PATHS_MAX`].
+    #[error("a policy must not have more than {POLICY_PATHS_MAX} paths")]
     TooManyPaths,
-    /// Over [`POLICY_PATH_BYTES_MAX`].
-    #[error("a path in a policy has at most {POLICY_PATH_BYTES_MAX} bytes")]
+    /// A path exceeds [`POLICY_PATH_BYTES_MAX`].
+    #[error("a policy path must not exceed {POLICY_PATH_BYTES_MAX} bytes")]
     PathTooLong,
-    /// Over [`POLICY_PARAMETERS_MAX`].
-    #[error("a rule names at most {POLICY_PARAMETERS_MAX} parameters and values of each kind")]
+    /// A list or parameter map exceeds [`POLICY_PARAMETERS_MAX`].
+    #[error("a list or parameter map in a rule must not have more than {POLICY_PARAMETERS_MAX} \
+         entries")]
     TooManyParameters,
-    /// Neither base64 nor UTF-8 in it.
-    #[error("not base64 of a text")]
+    /// The input is not base64, or does not decode to UTF-8.
+    #[error("not valid base64-encoded UTF-8 text")]
     Base64,
-    /// Not HCL, or not JSON.
+    /// The text is not valid HCL or JSON.
     #[error("syntax error: {0}")]
     Syntax(#[from] SyntaxErrorKind),
-    /// A key that isn't known.
+    /// An unknown key.
     #[error("unknown key")]
     UnknownKey,
-    /// The same key twice.
-    #[error("this key stands twice")]
+    /// A key appears twice.
+    #[error("duplicate key")]
     DuplicateKey,
-    /// A capability that isn't known.
+    /// An unknown capability.
     #[error(
-        "unknown capability: one of create, read, update, patch, delete, list, scan, sudo, deny"
+        "unknown capability; must be one of create, read, update, patch, delete, list, \
+         scan, sudo, deny"
     )]
     UnknownCapability,
-    /// A word of the old form that isn't known.
-    #[error("unknown policy: one of read, write, sudo, deny")]
+    /// An unknown value for the legacy `policy` key.
+    #[error("unknown policy; must be one of read, write, sudo, deny")]
     UnknownLegacy,
-    /// Two paths before one block that denies.
-    #[error("a rule has one path: this one would not be denied")]
+    /// A `deny` rule has two paths.
+    #[error("a rule takes only one path, so the second path would not be denied")]
     SecondPath,
     /// A value of the wrong type.
-    #[error("the value has to be {0}")]
+    #[error("the value must be {0}")]
     Type(&'static str),
-    /// A path that isn't one.
+    /// An invalid path.
     #[error(transparent)]
     Path(#[from] TemplateError),
-    /// A duration that isn't one.
+    /// An invalid duration.
     #[error(transparent)]
     Ttl(#[from] TtlError),
-    /// The longest below the shortest.
-    #[error("max_wrapping_ttl is below min_wrapping_ttl")]
+    /// The maximum wrapping TTL is below the minimum.
+    #[error("max_wrapping_ttl must not be less than min_wrapping_ttl")]
     WrappingBounds,
-    /// A name that isn't one.
+    /// An invalid policy name.
     #[error(transparent)]
     Name(#[from] PolicyNameError),
-    /// The policy root can't be written.
-    #[error("the policy root is built in")]
+    /// The text names the policy `root`.
+    #[error("the root policy is built in and cannot be written")]
     Root,
-    /// JSON has one form only.
-    #[error("JSON isn't formatted: write the policy in HCL")]
+    /// Formatting was requested for a JSON policy.
+    #[error("JSON policies cannot be formatted; write the policy in HCL")]
     FormatsHcl,
 }
 
 impl PolicyError {
-    /// What is wrong.
+    /// Returns the kind of error.
     pub const fn kind(&self) -> PolicyErrorKind {
         self.kind
     }
 
-    /// The line, from 1 on, if there is one to blame.
+    /// Returns the line number, starting at 1, if the error has a position.
     pub fn line(&self) -> Option<u32> {
         self.at.map(|at| at.line)
     }
 
-    /// The character in that line, from 1 on.
+    /// Returns the column in characters, starting at 1, if the error has a position.
     pub fn column(&self) -> Option<u32> {
         self.at.map(|at| at.column)
     }
 
-    /// The path of the rule it is in, as it was written.
+    /// Returns the path of the rule that contains the error, as written.
     pub fn path(&self) -> Option<&str> {
         self.path.as_deref()
     }
@@ -136,7 +138,7 @@ impl From<SyntaxError> for PolicyError {
     }
 }
 
-/// Longest word of the text that an error repeats.
+/// The maximum number of characters that an error quotes from a path or word.
 const WORD_CHARS_MAX: usize = 80;
 
 impl fmt::Display for PolicyError {

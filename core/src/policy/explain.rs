@@ -1,5 +1,5 @@
-//! Which rule decides on a path, for people who ask why. It decides nothing: whoever calls it sees
-//! to it that the asker may read the policies that it names.
+//! Explains which rule decides on a path. Nothing here affects authorization. Callers must check
+//! that the requester may read the policies that an explanation names.
 
 use std::fmt;
 
@@ -9,27 +9,27 @@ use crate::types::PolicyName;
 /// The rule that decides on a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DecidingRule {
-    /// Its path, with its wildcards; `None` if no rule is about the path.
+    /// The rule's path, including wildcards. `None` if no rule matches.
     pub path: Option<String>,
-    /// The policies that have it; where there is none, those that were searched.
+    /// The policies that contain the rule or, if no rule matches, all policies that were searched.
     pub policies: Vec<PolicyName>,
-    /// What it grants.
+    /// The capabilities that the rule grants.
     pub capabilities: CapabilitySet,
-    /// Names of parameters that it has values for, in lower case.
+    /// The lower-case names in the rule's `allowed_parameters`.
     pub allowed_parameters: Vec<String>,
-    /// Names of parameters that it denies, or values of them.
+    /// The lower-case names in the rule's `denied_parameters`.
     pub denied_parameters: Vec<String>,
-    /// Names of parameters that it demands.
+    /// The rule's `required_parameters`.
     pub required_parameters: Vec<String>,
 }
 
 impl Acl {
-    /// The rule that decides on a path; see [`Acl::capabilities`] for how it may be written.
+    /// Returns the rule that decides on `path`. Accepts the same paths as [`Acl::capabilities`].
     pub fn deciding_rule(&self, path: &str) -> DecidingRule {
         self.rule_on(path.trim_start_matches('/'), path.ends_with('/'))
     }
 
-    /// The rule that decides on an operation.
+    /// Returns the rule that decides on `operation` at `path`.
     pub(crate) fn rule_of(&self, path: &str, operation: Operation) -> DecidingRule {
         match operation.lists() && !path.ends_with('/') {
             true => self.rule_on(&[path, "/"].concat(), true),
@@ -57,8 +57,8 @@ impl Acl {
         }
     }
 
-    /// What of the parameters the rule that decides doesn't admit. It names what the rule names, and
-    /// nothing else that was sent: that may be a secret.
+    /// Describes the parameter that violates the deciding rule. The message includes only names
+    /// that the rule itself lists, because anything else in the request may be secret.
     pub(crate) fn refused_parameter(
         &self,
         path: &str,
@@ -84,36 +84,36 @@ impl Grant {
         let is_named =
             constraints.allowed.contains_key(&name) || constraints.denied.contains_key(&name);
         Some(match is_named {
-            true => format!("this value of {name} isn't allowed"),
-            false => "a parameter isn't among those that are allowed".to_owned(),
+            true => format!("this value of {name} is not allowed"),
+            false => "a parameter is not in allowed_parameters".to_owned(),
         })
     }
 }
 
-/// `path "a/*" of the policy ops, which grants read`.
+/// Example: `the deciding rule, path "a/*" in policy ops, grants read`.
 impl fmt::Display for DecidingRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.policies.iter().map(PolicyName::as_str).collect();
         let names = names.join(", ");
         let policies = match self.policies.len() {
-            1 => format!("the policy {names}"),
-            _ => format!("the policies {names}"),
+            1 => format!("policy {names}"),
+            _ => format!("policies {names}"),
         };
         let granted: Vec<_> = self.capabilities.iter().map(Capability::as_str).collect();
         match &self.path {
-            None if names.is_empty() => f.write_str("no policy of the token exists"),
-            None => write!(f, "no rule of {policies} is about it"),
+            None if names.is_empty() => f.write_str("none of the token's policies exists"),
+            None => write!(f, "no rule in {policies} matches the path"),
             Some(path) if self.capabilities.contains(Capability::Deny) => {
-                write!(f, "path {path:?} of {policies} denies it")
+                write!(f, "the deciding rule, path {path:?} in {policies}, denies access")
             }
             Some(path) if granted.is_empty() => {
-                write!(f, "path {path:?} of {policies} decides, and grants nothing")
+                write!(f, "the deciding rule, path {path:?} in {policies}, grants nothing")
             }
             Some(path) => {
                 let granted = granted.join(", ");
                 write!(
                     f,
-                    "path {path:?} of {policies} decides, and grants {granted}"
+                    "the deciding rule, path {path:?} in {policies}, grants {granted}"
                 )
             }
         }

@@ -1,14 +1,14 @@
-//! Rules with wildcards, found by what stands before the first one. Built once, searched
-//! without an allocation.
+//! An index of wildcard rules by their head: the literal text before the first wildcard. It is
+//! built once, and `find` does not allocate.
 
 use super::pattern::{Pattern, Tail};
 
-/// Rules by their heads.
+/// Wildcard rules indexed by head.
 ///
-/// A rule can match only where its head begins the path, and a longer head wins. The heads
-/// that begin a path form a chain: each is the longest proper beginning of the next. Its
-/// end is an ancestor of the greatest head that isn't greater than the path, because all
-/// texts between a beginning of the path and the path have that beginning too.
+/// A rule can match only if its head is a prefix of the path, and a longer head wins. Each head
+/// links to its longest proper prefix among the other heads. Every head that is a prefix of a path
+/// lies on the parent chain of the greatest head not greater than the path, because all strings
+/// that sort between a prefix and the path share that prefix.
 #[derive(Default)]
 pub(super) struct HeadIndex {
     /// Sorted by text.
@@ -17,14 +17,14 @@ pub(super) struct HeadIndex {
 
 struct Head {
     text: Box<str>,
-    /// The longest other head that begins this one.
+    /// The index of the longest other head that is a prefix of this one.
     parent: Option<usize>,
-    /// The rules of this head, by falling precedence.
+    /// The rules with this head, highest precedence first.
     rules: Vec<(Tail, usize)>,
 }
 
 impl HeadIndex {
-    /// Of patterns that aren't exact, each with the number of its rule.
+    /// Builds the index from wildcard patterns and their rule indexes.
     pub fn new(mut patterns: Vec<(&Pattern, usize)>) -> Self {
         patterns.sort_by(|(a, _), (b, _)| {
             let same_head = || b.precedence().cmp(&a.precedence());
@@ -55,8 +55,8 @@ impl HeadIndex {
         Self { heads }
     }
 
-    /// The rules that may match something at a folder or in it, each with such paths. `folder` ends
-    /// in a slash.
+    /// Returns the rules that may match at or under `prefix`, each with sample paths that it
+    /// matches there. `prefix` must end in a slash.
     pub fn inside<'s>(
         &'s self,
         folder: &'s str,
@@ -80,7 +80,7 @@ impl HeadIndex {
         })
     }
 
-    /// The rule that decides on a path for which there is no exact one.
+    /// Returns the highest-precedence wildcard rule that matches `path`.
     pub fn find(&self, path: &str) -> Option<usize> {
         let above = self.heads.partition_point(|head| &*head.text <= path);
         let mut at = above.checked_sub(1);

@@ -1,5 +1,5 @@
-//! Writing, reading, deleting and listing policies, and what a token may do. A change acts on
-//! living tokens at once: what they may is looked up in the state that their call is judged by.
+//! Writes, reads, deletes and lists policies, and reports a token's capabilities. Changes apply to
+//! existing tokens immediately, because each request reads the policies from its own view.
 
 use super::{
     DecidingRule, Operation, PolicyError,
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// Write a policy, with this text: HCL or JSON, plain or in base64.
+/// Write a policy. The text is HCL or JSON, optionally base64-encoded.
 pub struct WritePolicy(pub PolicyName, pub String);
 /// Read a policy.
 pub struct ReadPolicy(pub PolicyName);
@@ -30,7 +30,7 @@ pub struct ReadPolicy(pub PolicyName);
 pub struct DeletePolicy(pub PolicyName);
 /// List the names of all policies.
 pub struct ListPolicies;
-/// See what a token may do with these paths.
+/// Query a token's capabilities on the given paths.
 pub struct ShowCapabilities(pub Target, pub Vec<String>);
 
 fn path_of(name: &PolicyName) -> String {
@@ -72,28 +72,29 @@ impl Action for ShowCapabilities {
     }
 }
 
-/// Why an operation on policies failed. No text here holds a policy.
+/// An error from a policy operation. Messages never contain a policy's full text.
 #[derive(Debug, thiserror::Error)]
 pub enum ManageError {
-    /// There is no policy of this name.
+    /// The policy does not exist.
     #[error("no such policy")]
     NotFound,
-    /// `root` and `response-wrapping` are what they are, and `default` is always there.
-    #[error("the policy {0} can't be {1}")]
+    /// `root` and `response-wrapping` cannot be changed, and `default` cannot be deleted.
+    #[error("the built-in {0} policy cannot be {1}")]
     BuiltIn(&'static str, &'static str),
-    /// The text isn't a policy.
-    #[error("the policy can't be read: {0}")]
+    /// The text is not a valid policy.
+    #[error("failed to parse policy: {0}")]
     Text(#[from] PolicyError),
     /// The text is empty.
     #[error("the policy is empty")]
     Empty,
-    /// The table is full.
-    #[error("a cluster has at most {POLICIES_STORED_MAX} policies")]
+    /// The limit on stored policies is reached.
+    #[error("the limit of {POLICIES_STORED_MAX} policies has been reached")]
     TooMany,
-    /// Too many paths, or none.
-    #[error("paths: 1 to {CAPABILITY_PATHS_MAX} of them")]
+    /// A capabilities query has no paths, or too many.
+    #[error("paths: must contain 1 to {CAPABILITY_PATHS_MAX} entries")]
     Paths,
-    /// The caller's token, or its right; or the token that was asked about.
+    /// The caller's token is invalid or lacks permission, the target token is invalid, or storage
+    /// failed.
     #[error(transparent)]
     Token(#[from] TokenError),
 }
@@ -111,7 +112,7 @@ impl From<BarrierError> for ManageError {
 }
 
 impl ManageError {
-    /// Its class.
+    /// Returns the error class.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotFound => ErrorKind::NotFound,
@@ -123,7 +124,7 @@ impl ManageError {
         }
     }
 
-    /// A stable code for programs.
+    /// Returns the stable, machine-readable error reason.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::NotFound => "POLICY_NOT_FOUND",
@@ -136,11 +137,11 @@ impl ManageError {
     }
 }
 
-/// Writes a policy, new or anew. The text is HCL or JSON, plain or in base64. The answer is what its
-/// writer should know of it.
+/// Creates or replaces a policy. The text is HCL or JSON, optionally base64-encoded. The response
+/// lists the parser's warnings.
 ///
 /// # Errors
-/// The text isn't a policy, or the name is `root`.
+/// The text is not a valid policy, the policy cannot be changed, or the policy limit is reached.
 pub fn write(
     permit: &Permit<'_, WritePolicy>,
     random: &mut dyn Random,
@@ -155,7 +156,8 @@ pub fn write(
     if text.is_empty() {
         return Err(ManageError::Empty);
     }
-    // No policy in HCL or JSON is base64: both have braces or spaces.
+    // This is unambiguous: HCL and JSON policies contain braces or quotes, so they are never valid
+    // base64.
     let text = decode_base64(text).unwrap_or_else(|_| text.clone());
     let warnings = parse(&text)?.warnings().to_vec();
     let view = permit.context().view;
@@ -189,10 +191,10 @@ pub fn write(
     })
 }
 
-/// The text of a policy: as it was written, or built in. That of `root` is empty.
+/// Returns a policy's stored or built-in text. The text of `root` is empty.
 ///
 /// # Errors
-/// There is no such policy.
+/// The policy does not exist.
 pub fn read(permit: &Permit<'_, ReadPolicy>) -> Result<String, ManageError> {
     let ReadPolicy(name) = permit.action();
     if name.is_root() {
@@ -201,7 +203,7 @@ pub fn read(permit: &Permit<'_, ReadPolicy>) -> Result<String, ManageError> {
     text(permit.context().view, name)?.ok_or(ManageError::NotFound)
 }
 
-/// Deletes a policy. One that doesn't exist is deleted already.
+/// Deletes a policy. Succeeds even if the policy does not exist.
 ///
 /// # Errors
 /// The policy is built in.
@@ -227,20 +229,20 @@ pub fn delete(permit: &Permit<'_, DeletePolicy>) -> Result<Plan<()>, ManageError
     Ok(Plan { txn, response: () })
 }
 
-/// A page of names.
+/// A page of policy names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names {
-    /// Names in storage order; the built-in ones first, on the first page.
+    /// The names in storage order. The first page starts with the built-in policies.
     pub names: Vec<PolicyName>,
-    /// Where the next page begins; `None` after the last.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<NameHash>,
 }
 
-/// Lists the names, a page at a time: those after `after`, at most `limit` of them and the
-/// built-in ones.
+/// Returns up to `limit` stored policy names that follow `after`. The first page also includes the
+/// built-in policies.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn list(
     permit: &Permit<'_, ListPolicies>,
     after: Option<&NameHash>,
@@ -255,8 +257,7 @@ pub fn list(
     }
     let view = permit.context().view;
     let rows = view.scan::<Policies>((start, end.clone()), limit)?;
-    // A page may be shorter than asked for where texts are large: only an empty rest tells the
-    // end.
+    // Large policies can make a page shorter than `limit`, so check whether more rows follow.
     let next = match rows.last() {
         None => None,
         Some(last) => {
@@ -270,20 +271,20 @@ pub fn list(
     Ok(Names { names, next })
 }
 
-/// What a token may do with a path.
+/// A token's capabilities on one path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
-    /// Capabilities, sorted; `["deny"]` for nothing, `["root"]` for all.
+    /// The sorted capabilities: `["deny"]` for no access, or `["root"]` for full access.
     pub capabilities: Vec<&'static str>,
-    /// The rule that decides, if it was asked for.
+    /// The deciding rule, if an explanation was requested.
     pub rule: Option<DecidingRule>,
 }
 
-/// What a token may do with each path; with `explain` also which rules say so.
+/// Returns a token's capabilities on each path. With `explain`, also returns the deciding rules.
 ///
 /// # Errors
-/// There is no such token, or there are too many paths or none; or the caller may not read the
-/// policies that it asks to be explained.
+/// The token does not exist, the number of paths is out of range, or `explain` is set and the
+/// caller may not read all of the token's policies.
 pub fn capabilities(
     permit: &Permit<'_, ShowCapabilities>,
     explain: bool,

@@ -1,5 +1,5 @@
-//! Policies: text → [`Policy`] → [`Acl`] → [`Decision`]. Pure rules; only `acl_cache` reads the
-//! state, and no rule or parameter shows in a `Debug`.
+//! Policies: text → [`Policy`] → [`Acl`] → [`Decision`]. Evaluation is pure; only `acl_cache` and
+//! `manage` access stored state. `Debug` output never includes rules or parameters.
 //!
 //! ```text
 //! parse(text) ─▶ Policy ─┐
@@ -7,21 +7,21 @@
 //! Policy::root() ────────┘
 //! ```
 //!
-//! **Matching.** A rule's path is exact; with a trailing `*` it is a prefix; a segment that
-//! is `+` stands for any one segment. A `*` elsewhere, and a `+` beside other characters, is
-//! an ordinary character. `+` also stands for the empty segment at the end of a list's path
-//! (`a/+` covers the list of `a/`), as with Vault and OpenBao.
+//! **Matching.** A rule's path matches exactly, or as a prefix if it ends in `*`. A `+` segment
+//! matches any one segment. A `*` elsewhere, or a `+` next to other characters, is literal. As in
+//! Vault and OpenBao, `+` also matches the empty last segment of a list path, so `a/+` covers
+//! listing `a/`.
 //!
-//! **Precedence.** One rule alone decides, the most specific: the exact one; else, in this
-//! order, the one with the later first wildcard, without a trailing `*`, with fewer `+`, the
-//! longer, the lexically larger. It may grant less than a broader one.
+//! **Precedence.** Only the most specific rule applies, even if it grants less than a broader one.
+//! An exact match wins. Otherwise the tie-breakers are, in order: a later first wildcard, no
+//! trailing `*`, fewer `+` segments, greater length, and greater lexical order.
 //!
-//! **Merging.** The same path in several policies: capabilities add up, `deny` on that path
-//! wins, constraints on parameters come together ([`Policy`] says how).
+//! **Merging.** When several policies have the same path, capabilities are combined, `deny` wins,
+//! and parameter constraints are merged as [`Policy`] describes.
 //!
-//! **Paths.** [`Acl::decide`] takes canonical paths and refuses any other, root's too: no
-//! empty segment, `.` or `..`, no control character, one slash at most at the end. It
-//! compares bytes: case, `%2e` and the like are not folded, so each spelling is its own path.
+//! **Paths.** [`Acl::decide`] denies non-canonical paths, even for root. A canonical path has no
+//! empty, `.` or `..` segment, no control character, and at most one trailing slash. Paths are
+//! compared byte by byte, without case folding or percent-decoding.
 
 mod acl;
 mod acl_cache;

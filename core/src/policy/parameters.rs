@@ -1,35 +1,35 @@
-//! The parameters of a request, as rules see them. Values are secrets as often as not: they are
-//! compared, and never shown.
+//! Request parameters as policy rules see them. Values are often secret, so they are compared but
+//! never printed.
 //!
-//! A request has two forms: what was *sent*, in the caller's spelling, and what was *taken* from it.
-//! `8h` that was sent is 28,800 seconds that are taken; `lease` is a `ttl`. `constraints` says which form
-//! counts for what.
+//! A request has two forms: *raw*, as the caller spelled it, and *parsed*, as the server
+//! interpreted it. For example, the raw `8h` parses to 28,800 seconds, and the raw name `lease`
+//! parses to `ttl`. `constraints` describes which form each check uses.
 
 use std::{borrow::Cow, collections::BTreeMap, fmt};
 
 use crate::types::{Cidrs, PolicyName, Ttl};
 
-/// A number, so that `1` and `1.0` are the same one.
+/// A number, normalized so that `1` and `1.0` are equal.
 #[derive(Clone, Copy, PartialEq)]
 pub struct Number(Repr);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Repr {
     Whole(i128),
-    /// Finite, and not a whole number that `Whole` holds.
+    /// A finite value that was not normalized to `Integer`.
     Float(f64),
 }
 
-/// Up to here every whole number has an exact `f64`.
+/// 2^53. Every integer up to this magnitude has an exact `f64`.
 const EXACT_F64_MAX: f64 = 9_007_199_254_740_992.0;
 
 impl Number {
-    /// From a whole number.
+    /// Creates a number from an integer.
     pub const fn whole(value: i128) -> Self {
         Self(Repr::Whole(value))
     }
 
-    /// From a float; `None` if it isn't finite.
+    /// Creates a number from a float. Returns `None` if it is not finite.
     pub fn float(value: f64) -> Option<Self> {
         if !value.is_finite() {
             None
@@ -47,7 +47,7 @@ impl Number {
         }
     }
 
-    /// Reads a decimal number as HCL and JSON write it.
+    /// Parses a decimal number in HCL or JSON syntax.
     pub fn parse(text: &str) -> Option<Self> {
         match text.parse() {
             Ok(whole) => Some(Self::whole(whole)),
@@ -56,7 +56,7 @@ impl Number {
     }
 }
 
-/// A value like JSON's. It has no `Debug`.
+/// A JSON-like value. It deliberately does not implement `Debug`.
 #[derive(Clone, PartialEq)]
 pub enum Value<'a> {
     /// `null`
@@ -69,7 +69,7 @@ pub enum Value<'a> {
     Text(Cow<'a, str>),
     /// A list.
     List(Vec<Self>),
-    /// A map. A policy can't write one, so it matches only where any value does.
+    /// A map. Policies cannot express maps, so one matches only a rule that accepts any value.
     Map(BTreeMap<Cow<'a, str>, Self>),
 }
 
@@ -79,29 +79,30 @@ impl<'a> From<&'a str> for Value<'a> {
     }
 }
 
-/// How a field is read: a value in a rule is read alike before the two are compared.
+/// How a field's value is normalized. A rule's value is normalized the same way before the two are
+/// compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reading {
-    /// As it is written: it is stored so.
+    /// Not normalized, because the value is stored as written.
     Verbatim,
-    /// A text.
+    /// A string.
     Text,
-    /// A number, also written as text.
+    /// A number, which may be written as a string.
     Number,
-    /// A truth, also written as text or number.
+    /// A boolean, which may be written as a string or a number.
     Bool,
-    /// A duration in any unit; taken in seconds.
+    /// A duration in any unit, normalized to seconds.
     Duration,
-    /// The name of a policy.
+    /// A policy name.
     PolicyName,
-    /// A network.
+    /// A CIDR block.
     Network,
-    /// A path, with or without a slash at an end.
+    /// A path, ignoring leading and trailing slashes.
     Path,
 }
 
 impl Reading {
-    /// The one value for all spellings of this one; what can't be read so stays as it is.
+    /// Returns the canonical form of `value`, or `value` itself if it cannot be parsed.
     pub(super) fn read<'v>(self, value: &Value<'v>) -> Value<'v> {
         let read = match (self, value) {
             (_, Value::List(items)) => {
@@ -138,7 +139,7 @@ impl Reading {
     }
 }
 
-/// The words of Vault and OpenBao.
+/// Parses the boolean spellings that Vault and OpenBao accept.
 fn truth(text: &str) -> Option<bool> {
     match text {
         "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
@@ -147,29 +148,30 @@ fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// A parameter as it was taken.
+/// A parameter as the server interpreted it.
 #[derive(Clone)]
 pub(super) struct Taken<'a> {
     pub name: Cow<'a, str>,
     pub value: Value<'a>,
     pub reading: Reading,
-    /// Whether it lies in another parameter, under whose name it is allowed.
+    /// Whether it is nested in another parameter. If so, `allowed_parameters` checks only the outer
+    /// one.
     pub inside: bool,
 }
 
-/// The parameters of a request, in order; a name may occur more than once, then each of them is
+/// A request's parameters, in order. A name may occur more than once, and every occurrence is
 /// checked.
 #[derive(Clone, Default)]
 pub struct Parameters<'a> {
-    /// In the caller's spelling, where it has one that is not what was taken.
+    /// The parameters as the caller spelled them, if the request has a separate raw form.
     pub(super) sent: Option<Vec<(Cow<'a, str>, Value<'a>)>>,
     pub(super) taken: Vec<Taken<'a>>,
-    /// Something of them can't be read: no rule may let it pass.
+    /// Whether decoding failed. Every constraint then denies the request.
     pub(super) unreadable: bool,
 }
 
 impl<'a> Parameters<'a> {
-    /// Parameters that can't be read: whatever a rule demands, they don't fulfil it.
+    /// Returns parameters that could not be decoded. They satisfy no constraint.
     pub fn unreadable() -> Self {
         Self {
             unreadable: true,
@@ -177,13 +179,13 @@ impl<'a> Parameters<'a> {
         }
     }
 
-    /// Their names, as they were sent and as they are taken.
+    /// Iterates over the raw and parsed names.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         let sent = self.sent.iter().flatten().map(|(name, _)| name.as_ref());
         sent.chain(self.taken.iter().map(|taken| taken.name.as_ref()))
     }
 
-    /// Those of this name alone.
+    /// Returns only the parameters named `name`.
     pub(super) fn named(&self, name: &str) -> Self {
         let sent = self.sent.as_ref().map(|sent| {
             let sent = sent.iter().filter(|(given, _)| given == name);
@@ -197,17 +199,17 @@ impl<'a> Parameters<'a> {
         }
     }
 
-    /// Whether nothing was taken.
+    /// Returns whether there are no parsed parameters.
     pub fn is_empty(&self) -> bool {
         self.taken.is_empty()
     }
 
-    /// Adds one that is taken as it was sent.
+    /// Adds a parameter without normalizing it.
     pub fn push(&mut self, name: impl Into<Cow<'a, str>>, value: Value<'a>) {
         self.take(name, value, Reading::Verbatim);
     }
 
-    /// Adds one that is read like this.
+    /// Adds a parameter, normalizing its value.
     pub fn take(&mut self, name: impl Into<Cow<'a, str>>, value: Value<'a>, reading: Reading) {
         self.taken.push(Taken {
             name: name.into(),
@@ -217,7 +219,8 @@ impl<'a> Parameters<'a> {
         });
     }
 
-    /// Adds those that lie in one that was added: rules may deny them by their own names.
+    /// Adds parameters that are nested in one already added, so that rules can deny them by their
+    /// own names.
     pub fn take_inside(&mut self, others: Self) {
         let others = others.taken.into_iter();
         self.taken.extend(others.map(|other| Taken {
@@ -226,7 +229,8 @@ impl<'a> Parameters<'a> {
         }));
     }
 
-    /// The same, with what the caller sent to say it. Nothing, if that can't be read.
+    /// Attaches the request's raw form. `None` means that it could not be decoded, which makes the
+    /// parameters unreadable.
     pub fn spelled(self, sent: Option<Self>) -> Self {
         let Some(sent) = sent else {
             return Self::unreadable();
@@ -255,13 +259,14 @@ impl fmt::Debug for Parameters<'_> {
     }
 }
 
-/// What a caller asks with. It is looked into only where a rule of the caller's speaks of parameters.
+/// A request whose parameters policies can constrain. They are collected only if one of the
+/// caller's rules has constraints.
 pub trait RequestParameters: Sync {
-    /// All that rules may speak of.
+    /// Returns all parameters that rules can constrain.
     fn parameters(&self) -> Parameters<'_>;
 }
 
-/// Nothing is asked with.
+/// A request without parameters.
 impl RequestParameters for () {
     fn parameters(&self) -> Parameters<'_> {
         Parameters::default()

@@ -1,5 +1,5 @@
-//! A text into a [`Policy`]: what a policy may say. Nothing is guessed: what isn't known is
-//! refused, so that no constraint is lost by its spelling.
+//! Parses policy text into a [`Policy`]. Unknown keys and values are rejected, so a typo cannot
+//! silently drop a constraint.
 
 use std::num::NonZeroU32;
 
@@ -19,11 +19,12 @@ use crate::types::limits::{
 };
 use crate::types::{PolicyName, Ttl, TtlError, UnixMillis};
 
-/// Reads a policy in HCL, or in JSON if it begins with `{`. A text without rules is a
-/// policy that grants nothing.
+/// Parses a policy as HCL, or as JSON if it starts with `{`. A policy without rules is valid and
+/// grants nothing.
 ///
 /// # Errors
-/// Anything unknown or over a bound, with the line and the path of the rule.
+/// The text contains something unknown or exceeds a limit. The error includes the line and the
+/// rule's path.
 pub fn parse(text: &str) -> Result<Policy, PolicyError> {
     if text.len() > POLICY_TEXT_BYTES_MAX {
         return Err(Kind::TextTooLong.into());
@@ -40,9 +41,9 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
             top_level(&item, &mut policy)?;
             continue;
         }
-        // In JSON the path is a key of its own, and its rules may stand in lists.
+        // In JSON, the path is a nested key rather than a label, and rules may be wrapped in lists.
         if !json && item.labels.is_empty() {
-            let kind = SyntaxErrorKind::Expected("a path in quotes, and a block");
+            let kind = SyntaxErrorKind::Expected("a quoted path followed by a block");
             return Err(PolicyError::at(item.key.at, kind));
         }
         for block in item.into_blocks(1)? {
@@ -55,10 +56,10 @@ pub fn parse(text: &str) -> Result<Policy, PolicyError> {
     Ok(policy)
 }
 
-/// The canonical form of a policy in HCL, as [`hcl::format`] makes it. It means what the text means.
+/// Formats an HCL policy with [`hcl::format`], without changing its meaning.
 ///
 /// # Errors
-/// What [`parse`] refuses, and JSON.
+/// The text is JSON, or [`parse`] rejects it.
 pub fn fmt(text: &str) -> Result<String, PolicyError> {
     if hcl::is_json(text) {
         return Err(Kind::FormatsHcl.into());
@@ -67,24 +68,24 @@ pub fn fmt(text: &str) -> Result<String, PolicyError> {
     Ok(hcl::format(&hcl::read(text)?))
 }
 
-/// The text in base64 (the standard alphabet, padded).
+/// Decodes base64 policy text (standard alphabet, padded).
 ///
 /// # Errors
-/// Not base64, not UTF-8, or over the bound of a text.
+/// The input is not base64, does not decode to UTF-8, or exceeds the size limit.
 pub fn decode_base64(text: &str) -> Result<String, PolicyError> {
     if text.len() > POLICY_TEXT_BYTES_MAX.div_ceil(3) * 4 {
         return Err(Kind::TextTooLong.into());
     }
-    // Programs break it into lines.
+    // Encoders often wrap their output into lines.
     let text: String = text.split_ascii_whitespace().collect();
     let bytes = STANDARD.decode(text).map_err(|_| Kind::Base64)?;
     String::from_utf8(bytes).map_err(|_| Kind::Base64.into())
 }
 
-/// [`parse`] of a text in base64.
+/// Decodes and parses a base64-encoded policy.
 ///
 /// # Errors
-/// Those of [`decode_base64`] and of [`parse`].
+/// See [`decode_base64`] and [`parse`].
 pub fn parse_base64(text: &str) -> Result<Policy, PolicyError> {
     parse(&decode_base64(text)?)
 }
@@ -116,7 +117,7 @@ fn unlabelled(item: &Item) -> Result<(), PolicyError> {
     }
 }
 
-/// The items of an object, or of all in a list of objects.
+/// Returns the items of an object, or of every object in a list.
 fn items(node: &Node) -> Result<Vec<&Item>, PolicyError> {
     match &node.kind {
         NodeKind::Object(items, _) => Ok(items.iter().collect()),
@@ -128,7 +129,8 @@ fn items(node: &Node) -> Result<Vec<&Item>, PolicyError> {
     }
 }
 
-/// Adds a rule. Of several paths before one block Vault and OpenBao take the first.
+/// Parses a rule and adds it to `policy`. If a block has several paths, only the first is used, as
+/// in Vault and OpenBao.
 fn add_rule(
     path: &Word,
     second: Option<&Word>,
@@ -146,7 +148,7 @@ fn add_rule(
     let rule = rule.map_err(|error| error.in_path(&path.text))?;
     let denies = rule.grant.capabilities.contains(Capability::Deny);
     let lost = match second {
-        // Whoever wrote it relies on both.
+        // The author expects both paths to be denied, so ignoring one is unsafe.
         Some(word) if denies => Some((word.at, Kind::SecondPath)),
         _ if denies && rule.path.is_void() => Some((path.at, TemplateError::Unknown.into())),
         _ => None,
@@ -157,12 +159,12 @@ fn add_rule(
     let mut notes = Vec::from_iter(rule.path.warning());
     if let Some(word) = second {
         notes.push(format!(
-            "{:?} means nothing: a rule has one path",
+            "{:?} is ignored: a rule takes only one path",
             word.text
         ));
     }
     if rule.grant.demands.consent {
-        notes.push("nobody can consent yet (mfa_methods, control_group): it is denied".to_owned());
+        notes.push("mfa_methods and control_group are not supported, so requests to this path are denied".to_owned());
     }
     let place = format!("{}: path {:?}", path.at, path.text);
     policy
@@ -177,7 +179,8 @@ fn rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, Policy
     let mut seen: Vec<&str> = Vec::new();
     for item in items {
         let key = item.key.text.as_str();
-        // Capabilities add up, as with Vault and OpenBao; of other things one would be lost.
+        // Repeated `capabilities` are combined, as in Vault and OpenBao. Repeating any other key
+        // would lose a value.
         if key != "capabilities" && seen.contains(&key) {
             return Err(PolicyError::at(item.key.at, Kind::DuplicateKey).word(key));
         }
@@ -196,7 +199,7 @@ fn rule(path: PathTemplate, at: Position, items: &[Item]) -> Result<Rule, Policy
             "pagination_limit" => grant.demands.page_rows = page_rows(&item.node)?,
             "list_scan_response_keys_filter_path" => grant.demands.shown = shown(&item.node)?,
             "mfa_methods" | "control_group" => grant.demands.consent |= !is_empty(&item.node),
-            // For people.
+            // Documentation only.
             "comment" => {}
             _ => return Err(PolicyError::at(item.key.at, Kind::UnknownKey).word(key)),
         }
@@ -222,7 +225,7 @@ fn is_empty(node: &Node) -> bool {
     }
 }
 
-/// A moment, as RFC 3339 or in seconds since 1970. An empty text is none.
+/// Parses an RFC 3339 timestamp or Unix seconds. An empty string means no expiration.
 fn moment(node: &Node) -> Result<Option<UnixMillis>, PolicyError> {
     let text = match &node.kind {
         NodeKind::Text(word) if word.text.is_empty() => return Ok(None),
@@ -235,12 +238,12 @@ fn moment(node: &Node) -> Result<Option<UnixMillis>, PolicyError> {
         Some(millis) => Some(UnixMillis::new(millis)),
         None => UnixMillis::from_rfc3339(text),
     };
-    let kind = Kind::Type("a moment, such as \"2030-01-31T12:00:00Z\"");
+    let kind = Kind::Type("a timestamp, such as \"2030-01-31T12:00:00Z\"");
     let wrong = || PolicyError::at(node.at, kind);
     moment.map(Some).ok_or_else(wrong)
 }
 
-/// Zero and less are no bound, as with Vault and OpenBao.
+/// Parses `pagination_limit`. As in Vault and OpenBao, zero or less means no limit.
 fn page_rows(node: &Node) -> Result<Option<NonZeroU32>, PolicyError> {
     let text = match &node.kind {
         NodeKind::Text(word) => word.text.as_str(),
@@ -253,7 +256,7 @@ fn page_rows(node: &Node) -> Result<Option<NonZeroU32>, PolicyError> {
             let rows = u32::try_from(rows).unwrap_or(u32::MAX);
             Ok(NonZeroU32::new(rows))
         }
-        _ => Err(PolicyError::at(node.at, Kind::Type("a whole number"))),
+        _ => Err(PolicyError::at(node.at, Kind::Type("an integer"))),
     }
 }
 
@@ -263,7 +266,8 @@ fn shown(node: &Node) -> Result<Option<NamePath>, PolicyError> {
         return Ok(None);
     }
     let kind = Kind::Type(
-        "a path with {{ .key }} in it, and {{ .path }}; behind either, | replace \"a\" \"b\"",
+        "a path template with {{ .key }} and optionally {{ .path }}, each of which may be \
+         followed by | replace \"a\" \"b\"",
     );
     let wrong = || PolicyError::at(node.at, kind);
     NamePath::parse(text).map(Some).ok_or_else(wrong)
@@ -278,12 +282,12 @@ fn capabilities(node: &Node) -> Result<CapabilitySet, PolicyError> {
     list(node)?.map(one).collect()
 }
 
-/// What the words of the first versions of Vault and OpenBao stand for.
+/// Converts the legacy `policy` key of early Vault versions to capabilities.
 fn legacy(node: &Node) -> Result<CapabilitySet, PolicyError> {
     use Capability::{Create, Delete, Deny, List, Read, Sudo, Update};
     let word = text(node)?;
     let all: &[Capability] = match word {
-        // Says nothing, as if it weren't there.
+        // An empty string is the same as omitting the key.
         "" => &[],
         "deny" => &[Deny],
         "read" => &[Read, List],
@@ -321,13 +325,13 @@ fn value(node: &Node) -> Result<Value<'static>, PolicyError> {
         .map(Value::Number)
         .ok_or_else(|| PolicyError::at(node.at, Kind::Type("a number"))),
         NodeKind::Text(word) => Ok(Value::Text(word.text.clone().into())),
-        // No deeper than the text is.
+        // Recursion is bounded by the parser's nesting limit.
         NodeKind::List(..) => list(node)?
             .map(value)
             .collect::<Result<_, _>>()
             .map(Value::List),
         NodeKind::Object(..) => {
-            let kind = Kind::Type("a string, a number, a truth value or a list");
+            let kind = Kind::Type("a string, a number, a boolean or a list");
             Err(PolicyError::at(node.at, kind))
         }
     }
@@ -342,12 +346,12 @@ fn names(node: &Node) -> Result<Vec<String>, PolicyError> {
     Ok(names)
 }
 
-/// Zero is no bound, as with Vault and OpenBao.
+/// Parses a wrapping TTL. As in Vault and OpenBao, zero means no bound.
 fn ttl(node: &Node) -> Result<Option<Ttl>, PolicyError> {
     let ttl: Result<Ttl, TtlError> = match &node.kind {
         NodeKind::Text(word) if word.text.is_empty() => return Ok(None),
         NodeKind::Text(word) => word.text.parse(),
-        // In any of HCL's spellings.
+        // Accept any HCL integer syntax, such as hexadecimal.
         NodeKind::Number(number) => match hcl::number(number) {
             Some(Scalar::Whole(seconds)) => seconds.to_string().parse(),
             _ => number.parse(),
@@ -375,7 +379,7 @@ fn list(node: &Node) -> Result<impl Iterator<Item = &Node>, PolicyError> {
     }
 }
 
-/// Whether one more than `count` is within the bound.
+/// Checks that a collection of `count` entries has room for one more.
 fn bounded(count: usize, at: Position) -> Result<(), PolicyError> {
     if count < POLICY_PARAMETERS_MAX {
         Ok(())

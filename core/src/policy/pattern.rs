@@ -1,28 +1,28 @@
-//! The path of a rule, ready to match: which of its characters are wildcards is settled.
+//! A rule's path pattern, with its wildcards identified and ready for matching.
 
 use std::fmt;
 
-/// A path with its wildcards. Two rules are about the same path when their patterns are
-/// equal.
+/// A path pattern. Rules with equal patterns are merged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Pattern {
-    /// Without the trailing `*`.
+    /// The path without its trailing `*`.
     text: String,
-    /// Where the `+` stand in the text that are whole segments; ascending.
+    /// The byte offsets of the `+` wildcard segments, in ascending order.
     plus: Vec<usize>,
-    /// Whether a `*` follows the text.
+    /// Whether the pattern ends in `*`.
     glob: bool,
 }
 
 impl Pattern {
-    /// Of a text whose parts from the offsets `filled` on were filled in: a segment that was
-    /// filled with `+` is no wildcard.
+    /// Creates a pattern. `filled` holds the offsets at which template values were substituted; a
+    /// substituted `+` is not a wildcard.
     pub fn new(text: String, glob: bool, filled: &[usize]) -> Self {
         let mut plus = Vec::new();
         let mut start = 0;
         for segment in text.split('/') {
             let end = start + segment.len();
-            // "+{{x}}" isn't "+", and a value is never empty, so the start tells.
+            // Checking the segment's start is enough: substituted values are never empty, so
+            // `+{{x}}` never equals `+`.
             let last_of_glob = glob && end == text.len();
             if segment == "+" && !last_of_glob && !filled.contains(&start) {
                 plus.push(start);
@@ -36,13 +36,13 @@ impl Pattern {
         self.plus.is_empty() && !self.glob
     }
 
-    /// All of it, if it is exact; else what stands before the first wildcard.
+    /// Returns the text before the first wildcard, or all of it for an exact pattern.
     pub fn head(&self) -> &str {
         let end = self.plus.first().copied().unwrap_or(self.text.len());
         self.text.get(..end).unwrap_or_default()
     }
 
-    /// Which of two patterns with the same head wins: the greater.
+    /// Returns a sort key for patterns with the same head. The greater key wins.
     pub fn precedence(&self) -> impl Ord + '_ {
         (
             !self.glob,
@@ -52,7 +52,7 @@ impl Pattern {
         )
     }
 
-    /// What follows the head.
+    /// Returns the part of the pattern after the head.
     pub fn tail(&self) -> Tail {
         if self.plus.is_empty() {
             return Tail::Anything;
@@ -72,7 +72,7 @@ impl Pattern {
     }
 }
 
-/// As it is written in a policy.
+/// Formats the pattern as it is written in a policy.
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let end = if self.glob { "*" } else { "" };
@@ -80,16 +80,17 @@ impl fmt::Display for Pattern {
     }
 }
 
-/// A segment that no rule names.
+/// A placeholder segment for sample paths, which no rule is expected to contain.
 const ANY: &str = "\u{10ffff}";
-/// The same, one level further down.
+/// [`ANY`] with a leading slash.
 const ANY_BELOW: &str = "/\u{10ffff}";
 
-/// What follows the head of a pattern with wildcards.
+/// The part of a wildcard pattern after its head.
 pub(super) enum Tail {
-    /// Whatever it is: the pattern is a prefix.
+    /// Matches anything: the pattern is a plain prefix.
     Anything,
-    /// Segments, `None` for any one; with `glob`, the last is the beginning of the rest.
+    /// Matches segment by segment, where `None` is a `+` wildcard. With `glob`, the last segment is
+    /// a prefix of the rest of the path.
     Segments {
         segments: Vec<Option<Box<str>>>,
         glob: bool,
@@ -97,9 +98,9 @@ pub(super) enum Tail {
 }
 
 impl Tail {
-    /// Paths at a folder or in it that a pattern with this head and tail matches: none, or some
-    /// that stand for all of them. `folder` ends in a slash. Where the pattern leaves open what
-    /// comes, they hold what no rule names.
+    /// Returns sample paths at or under `prefix` that represent everything the pattern matches
+    /// there, with [`ANY`] in place of wildcards. The result is empty if nothing matches. `prefix`
+    /// must end in a slash.
     pub fn inside(&self, head: &str, folder: &str) -> Vec<String> {
         let open = |start: &str| {
             vec![
@@ -144,7 +145,7 @@ impl Tail {
         }
     }
 
-    /// Whether the rest of a path, behind the head, matches.
+    /// Returns whether `rest`, the part of a path after the head, matches.
     pub fn matches(&self, rest: &str) -> bool {
         let Self::Segments { segments, glob } = self else {
             return true;

@@ -1,4 +1,4 @@
-//! Policies as data: rules on paths, and how two on the same path come together.
+//! The policy data model, and how rules on the same path are merged.
 
 use std::fmt;
 
@@ -9,26 +9,27 @@ use super::demands::Demands;
 use super::template::PathTemplate;
 use crate::types::{PolicyName, UnixMillis};
 
-/// A policy that was read from a text, or `root`.
+/// A parsed policy, or the built-in `root` policy.
 ///
-/// Where several rules are about the same path, in one policy or in several, capabilities
-/// add up and `deny` wins alone. Values of a parameter add up too, and "any value" wins; a
-/// rule without constraints doesn't lift those of another. Of two bounds on the TTL of a
-/// wrapping, the shorter one holds. All of it as with Vault and OpenBao.
+/// Rules on the same path, in one policy or several, are merged as in Vault and OpenBao:
+/// - Capabilities are combined, and `deny` overrides all others.
+/// - A parameter's values are combined, and "any value" wins. An unconstrained rule does not lift
+///   another rule's constraints.
+/// - Of two wrapping TTL bounds, the shorter applies.
 ///
-/// `Debug` shows counts only. Two are equal that grant the same.
+/// `Debug` prints only counts. Equality ignores warnings.
 #[derive(Clone)]
 pub struct Policy {
     pub(super) name: Option<PolicyName>,
-    /// Never from a text: no spelling of a name makes a policy root.
+    /// Set only by [`Policy::root`]. No policy text or name can set it.
     pub(super) root: bool,
     pub(super) rules: Vec<Rule>,
-    /// What its writer should know.
+    /// Warnings for the policy's author.
     pub(super) notes: Vec<String>,
 }
 
 impl Policy {
-    /// The policy that may do everything. No text makes it.
+    /// Returns the root policy, which allows everything. It cannot be created from text.
     pub fn root() -> Self {
         Self {
             name: Some(PolicyName::root()),
@@ -38,7 +39,7 @@ impl Policy {
         }
     }
 
-    /// The same under the name that it is stored as.
+    /// Sets the name to the one that the policy is stored under.
     #[must_use]
     pub fn named(self, name: PolicyName) -> Self {
         Self {
@@ -47,29 +48,29 @@ impl Policy {
         }
     }
 
-    /// Its name: what the text gives, if any, until it is told what it is stored as. It decides
-    /// nothing.
+    /// Returns the name set by [`Self::named`], or else the one in the text. It does not affect
+    /// authorization.
     pub const fn name(&self) -> Option<&PolicyName> {
         self.name.as_ref()
     }
 
-    /// Whether it is the policy root.
+    /// Returns whether this is the root policy.
     pub const fn is_root(&self) -> bool {
         self.root
     }
 
-    /// What its writer should know: words that mean nothing, and rules that grant nothing as things
-    /// are.
+    /// Returns warnings for the policy's author about ignored text and rules that cannot grant
+    /// anything.
     pub fn warnings(&self) -> &[String] {
         &self.notes
     }
 
-    /// Whether what it grants depends on who asks.
+    /// Returns whether any path depends on the caller's identity.
     pub(super) fn has_templates(&self) -> bool {
         self.rules.iter().any(|rule| rule.path.has_directives())
     }
 
-    /// How many rules it has.
+    /// Returns the number of rules.
     pub fn rule_count(&self) -> usize {
         self.rules.len()
     }
@@ -90,16 +91,16 @@ impl fmt::Debug for Policy {
     }
 }
 
-/// What one policy says about one path.
+/// One `path` block of a policy.
 #[derive(Clone, PartialEq)]
 pub(super) struct Rule {
     pub path: PathTemplate,
     pub grant: Grant,
-    /// From then on the rule isn't there.
+    /// The time from which the rule is ignored.
     pub expires: Option<UnixMillis>,
 }
 
-/// What holds on a path.
+/// The capabilities and constraints that apply on a path.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Grant {
     pub capabilities: CapabilitySet,
@@ -109,7 +110,7 @@ pub(super) struct Grant {
 }
 
 impl Grant {
-    /// Takes what another rule says about the same path in.
+    /// Merges the grant of another rule on the same path.
     pub fn merge(&mut self, other: &Self) {
         self.capabilities = self.capabilities.union(other.capabilities);
         if self.capabilities.contains(Capability::Deny) {

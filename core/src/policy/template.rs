@@ -1,46 +1,46 @@
-//! Paths with directives in them (`secret/{{identity.entity.id}}/*`), and the identity that
-//! fills them. What an identity says is never read as a wildcard or as a slash.
+//! Templated policy paths, such as `secret/{{identity.entity.id}}/*`, and the identity that fills
+//! them. A substituted value never acts as a wildcard or a path separator.
 
 use std::{collections::BTreeMap, fmt};
 
 use super::pattern::Pattern;
 
-/// Who the caller is, to fill templates with. Empty texts count as absent.
+/// The caller's identity, for filling templates. Empty strings are treated as missing.
 #[derive(Clone, Default)]
 pub struct Identity {
-    /// The id of the entity.
+    /// The entity ID.
     pub id: String,
-    /// Its name.
+    /// The entity name.
     pub name: String,
-    /// Its metadata.
+    /// The entity metadata.
     pub metadata: BTreeMap<String, String>,
-    /// Its aliases, by the accessor of the auth mount.
+    /// The entity's aliases, by auth mount accessor.
     pub aliases: BTreeMap<String, Alias>,
-    /// The groups that it is in.
+    /// The groups that the entity belongs to.
     pub groups: Vec<Group>,
 }
 
-/// A group.
+/// An identity group.
 #[derive(Clone, Default)]
 pub struct Group {
-    /// Its id.
+    /// The group ID.
     pub id: String,
-    /// Its name.
+    /// The group name.
     pub name: String,
-    /// Its metadata.
+    /// The group metadata.
     pub metadata: BTreeMap<String, String>,
 }
 
-/// What an entity is called at one auth mount.
+/// An entity's alias at one auth mount.
 #[derive(Clone, Default)]
 pub struct Alias {
-    /// The id of the alias.
+    /// The alias ID.
     pub id: String,
-    /// Its name there.
+    /// The alias name.
     pub name: String,
-    /// Its metadata.
+    /// Metadata from the auth method.
     pub metadata: BTreeMap<String, String>,
-    /// What operators wrote on it.
+    /// Operator-defined metadata.
     pub custom_metadata: BTreeMap<String, String>,
 }
 
@@ -62,29 +62,30 @@ impl fmt::Debug for Group {
     }
 }
 
-/// Why a path can't be read.
+/// An error in a rule's path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
-    /// `{{` without `}}`, or the other way round.
-    #[error("the braces of a template don't pair up")]
+    /// The `{{` and `}}` delimiters are unbalanced.
+    #[error("unbalanced braces in the template")]
     Unbalanced,
-    /// A directive that nothing can fill, on a path that is denied: the rule would deny nothing.
+    /// A `deny` rule has an unknown directive, so it would never apply.
     #[error(
-        "nothing fills this template, so that the rule would deny nothing: use identity.entity.id, \
-         .name, .metadata.<key>, .aliases.<accessor>.<…>, or identity.groups.names.<name>.<…>"
+        "unknown template variable, so the rule would deny nothing; use identity.entity.id, \
+         .name, .metadata.<key>, .aliases.<accessor>.<…>, or \
+         identity.groups.names.<name>.<…>"
     )]
     Unknown,
-    /// `+*`
-    #[error("\"+*\" is no wildcard: use \"+/*\" or \"*\"")]
+    /// The path contains `+*`.
+    #[error("\"+*\" is not a valid wildcard; use \"+/*\" or \"*\"")]
     PlusStar,
 }
 
-/// The path of a rule as it was written.
+/// A rule's path before its templates are filled.
 #[derive(Clone, PartialEq)]
 pub(super) struct PathTemplate {
-    /// Literals hold wildcards, directives don't.
+    /// Only literal pieces can contain wildcards.
     pieces: Vec<Piece>,
-    /// Whether it ended in `*`.
+    /// Whether the path ends in `*`.
     glob: bool,
 }
 
@@ -98,13 +99,14 @@ enum Piece {
 enum Directive {
     Entity(Field),
     Alias(String, Field),
-    /// By its name, or else by its id.
+    /// A group, selected by name or by ID.
     Group {
         key: String,
         by_name: bool,
         field: Field,
     },
-    /// As it was written. Vault and OpenBao take anything, and find out later that nothing fills it.
+    /// An unrecognized directive. Vault and OpenBao also accept these at parse time and never fill
+    /// them.
     Unknown(String),
 }
 
@@ -113,12 +115,12 @@ enum Field {
     Id,
     Name,
     Metadata(String),
-    /// Of an alias.
+    /// Valid only for aliases.
     CustomMetadata(String),
 }
 
 impl PathTemplate {
-    /// Reads a path; one leading slash is dropped.
+    /// Parses a path, dropping one leading slash.
     pub fn parse(text: &str) -> Result<Self, TemplateError> {
         let text = text.strip_prefix('/').unwrap_or(text);
         if text.contains("+*") {
@@ -145,36 +147,35 @@ impl PathTemplate {
         Ok(Self { pieces, glob })
     }
 
-    /// Whether no identity can ever fill it.
+    /// Returns whether the path has an unknown directive, which no identity can fill.
     pub fn is_void(&self) -> bool {
         let void = |piece: &Piece| matches!(piece, Piece::Directive(Directive::Unknown(_)));
         self.pieces.iter().any(void)
     }
 
-    /// Whether it depends on who asks.
+    /// Returns whether the path depends on the caller's identity.
     pub fn has_directives(&self) -> bool {
         let mut pieces = self.pieces.iter();
         pieces.any(|piece| matches!(piece, Piece::Directive(_)))
     }
 
-    /// What its writer should know.
+    /// Returns a warning if the template can never be filled.
     pub fn warning(&self) -> Option<String> {
         self.pieces.iter().find_map(|piece| match piece {
             Piece::Directive(Directive::Unknown(text)) => Some(format!(
-                "nothing fills {{{{{text}}}}}: the rule grants nothing"
+                "unknown template variable {{{{{text}}}}}, so the rule grants nothing"
             )),
             Piece::Directive(Directive::Group { .. }) => {
-                Some("there are no groups yet: the rule grants nothing".to_owned())
+                Some("groups are not supported, so the rule grants nothing".to_owned())
             }
             _ => None,
         })
     }
 
-    /// The pattern for this identity; `None` if a directive can't be filled by it.
+    /// Returns the pattern for `identity`, or `None` if a directive cannot be filled.
     ///
-    /// A value must fit into one segment: with a slash, a control character or nothing in it
-    /// the rule is skipped. Its `*` and `+` are ordinary characters, wherever they stand:
-    /// wildcards are found in the literals only. It isn't searched for directives again.
+    /// A value must be a single segment: non-empty, without slashes or control characters. Any `*`
+    /// or `+` in it is literal, and it is not scanned for further directives.
     pub fn fill(&self, identity: Option<&Identity>) -> Option<Pattern> {
         let mut text = String::new();
         let mut filled = Vec::new();

@@ -1,4 +1,4 @@
-//! The rules of policies, case by case, and against a reference that has no index.
+//! Policy tests: individual cases, and comparison with an unindexed reference implementation.
 
 mod decide;
 mod format;
@@ -12,7 +12,7 @@ mod templates;
 use super::*;
 use crate::types::UnixMillis;
 
-/// An ACL of these texts, one policy each.
+/// Compiles an ACL from policy texts.
 fn acl(texts: &[&str]) -> Acl {
     let policies: Vec<_> = texts.iter().map(|text| parse(text).unwrap()).collect();
     Acl::compile(

@@ -1,4 +1,4 @@
-//! What a caller may ask to do with quotas, and the paths by which policies grant it.
+//! Quota management actions and the policy paths that authorize them.
 
 use super::QuotaPath;
 use crate::{
@@ -7,48 +7,48 @@ use crate::{
     types::{Path, TtlRequest},
 };
 
-/// Set a rate limit.
+/// Create or update a rate limit quota.
 pub struct WriteRateLimit {
-    /// Its name: one segment.
+    /// The quota's name, a single path segment.
     pub name: Path,
-    /// What it covers.
+    /// The path that the quota applies to.
     pub path: String,
-    /// Most requests of one client in an interval.
+    /// The maximum number of requests per client in each interval.
     pub rate: u64,
-    /// Length of an interval.
+    /// The length of an interval.
     pub interval: TtlRequest,
-    /// How long a client is refused that exceeds it.
+    /// How long to block a client that exceeds the limit.
     pub block: TtlRequest,
 }
-/// Show a rate limit.
+/// Read a rate limit quota.
 pub struct ReadRateLimit(pub Path);
-/// List the rate limits.
+/// List the rate limit quotas.
 pub struct ListRateLimits;
-/// Remove a rate limit.
+/// Delete a rate limit quota.
 pub struct DeleteRateLimit(pub Path);
-/// Set what holds for all rate limits; `None`: as before.
+/// Update the settings shared by all rate limits. `None` keeps the current value.
 pub struct WriteQuotaConfig {
-    /// What is never limited.
+    /// The paths that are exempt from rate limits.
     pub exempt: Option<Vec<QuotaPath>>,
-    /// Whether answers tell the limit.
+    /// Whether responses include rate limit headers.
     pub headers: Option<bool>,
 }
-/// Show what holds for all rate limits.
+/// Read the settings shared by all rate limits.
 pub struct ReadQuotaConfig;
-/// Set a lease-count quota.
+/// Create or update a lease count quota.
 pub struct WriteLeaseCount {
-    /// Its name: one segment.
+    /// The quota's name, a single path segment.
     pub name: Path,
-    /// What it covers.
+    /// The path that the quota applies to.
     pub path: String,
-    /// Most leases and tokens.
+    /// The maximum number of leases and tokens.
     pub max: u64,
 }
-/// Show a lease-count quota.
+/// Read a lease count quota.
 pub struct ReadLeaseCount(pub Path);
-/// List the lease-count quotas.
+/// List the lease count quotas.
 pub struct ListLeaseCounts;
-/// Remove a lease-count quota.
+/// Delete a lease count quota.
 pub struct DeleteLeaseCount(pub Path);
 
 const RATE: &str = "sys/quotas/rate-limit";

@@ -1,7 +1,8 @@
-//! Quotas, as pure functions. Rate limits say how often a client may call a node: here is the
-//! arithmetic, the server keeps what each client has used. Lease-count quotas say how many leases
-//! and tokens there may be: exact, since the count is changed in the transaction that makes or
-//! ends them. Nothing here commits, waits or keeps anything.
+//! Quota rules as pure functions.
+//!
+//! Rate limits cap how often a client may call a node. This module does the arithmetic, and the
+//! server stores each client's usage. Lease count quotas cap the number of leases and tokens. They
+//! are exact, because counts change in the transaction that creates or removes them.
 
 mod action;
 mod count;

@@ -1,4 +1,4 @@
-//! Matching, precedence, merging and capabilities: each row of what Vault and OpenBao do.
+//! Tests that matching, precedence, merging and capabilities behave as in Vault and OpenBao.
 
 use super::*;
 use crate::policy::Operation::*;
@@ -7,7 +7,7 @@ fn reads(rules: &str, path: &str) -> bool {
     allows(&acl(&[rules]), Read, path)
 }
 
-/// A rule that grants reading, and one that denies it.
+/// Returns a rule that grants `read` on `path`.
 fn read(path: &str) -> String {
     format!("path \"{path}\" {{ capabilities = [\"read\"] }}\n")
 }
@@ -79,7 +79,7 @@ fn paths_match_exactly_by_prefix_and_by_segment() {
             &["s/d/c", "s/d/e/b"],
         ),
         ("+/x", &["a/x"], &["x", "a/b/x"]),
-        // Elsewhere they are ordinary characters.
+        // In other positions, `*` and `+` are literal.
         ("s/*/a", &["s/*/a"], &["s/x/a"]),
         ("s/a*b", &["s/a*b"], &["s/axb"]),
         ("s/a+", &["s/a+"], &["s/ab", "s/a"]),
@@ -98,7 +98,7 @@ fn paths_match_exactly_by_prefix_and_by_segment() {
     }
 }
 
-/// Each pair: the first wins on the path, whichever of both grants and wherever it stands.
+/// In each pair the first rule wins, regardless of rule order and of which one grants.
 #[test]
 fn the_most_specific_rule_decides_alone() {
     for (winner, loser, path) in [
@@ -174,7 +174,8 @@ fn policies_on_the_same_path_add_up_and_deny_wins() {
         assert_eq!(decision.refusal(), Some(Refusal::Denied));
         assert_eq!(acl.capabilities("s/a"), ["deny"]);
     }
-    // Wildcards too, and within one policy; on another path deny says nothing.
+    // This also holds for wildcards and within one policy. A deny on a different pattern is not
+    // merged.
     assert!(!reads(&(read("s/+/a*") + &deny("s/+/a*")), "s/x/a"));
     assert!(!reads(&(deny("s/*") + &read("s/*")), "s/x"));
     assert!(reads(&(deny("s/*") + &read("s/a")), "s/a"));
@@ -190,7 +191,7 @@ fn each_operation_needs_its_capability() {
         }
         assert_eq!(acl.capabilities("s/"), [name]);
     }
-    // Neither sudo nor deny is an operation's right.
+    // `sudo` alone allows no operation.
     let acl = acl(&["path \"s\" { capabilities = [\"sudo\"] }"]);
     for operation in Operation::ALL {
         let decision = acl.decide("s", operation, None);
@@ -230,10 +231,10 @@ fn a_list_is_of_a_folder_with_or_without_its_slash() {
             );
         }
     }
-    // Only a list: reading "s/dir/" isn't reading "s/dir".
+    // This applies only to lists: for a read, "s/dir/" and "s/dir" are different paths.
     assert!(!allows(&acl(&[&list("s/dir")]), Read, "s/dir/"));
     assert!(!allows(&acl(&[&list("s/dir/")]), Read, "s/dir"));
-    // What is exact goes first, then the slash.
+    // An exact match wins over a wildcard, and a match with the slash over one without.
     let acl = acl(&[
         &list("s/*"),
         &deny("s/dir"),
@@ -297,7 +298,7 @@ fn wrapping_bounds_come_out_of_the_decision() {
     assert!(!one.admit(None) && !one.admit(ttl(59)) && !one.admit(ttl(3601)));
     let none = bounds(&[&rule("min_wrapping_ttl = 0 max_wrapping_ttl = \"\"")]);
     assert!(none.admit(None) && none.admit(ttl(1)));
-    // The shorter of each; together they may exclude everything.
+    // Each bound takes the shorter value, so the merged bounds may allow no TTL.
     let merged = bounds(&[
         &rule("min_wrapping_ttl = 100"),
         &rule("min_wrapping_ttl = 50 max_wrapping_ttl = 70"),
@@ -341,7 +342,7 @@ fn the_default_policy_lets_a_token_look_after_itself() {
     }
     for path in [
         "sys/mounts",
-        // Sudo on sys/leases/* of another policy holds there.
+        // `default` has no rule here, so another policy's sudo on sys/leases/* still applies.
         "sys/leases/watch/a",
         "sys/policies/acl/default",
         "secret/a",
@@ -368,9 +369,7 @@ fn debug_shows_counts_only() {
     assert!(!shown.contains("canary"), "{shown}");
 }
 
-/// Which folders a rule leads into.
-///
-/// Planted bug: a rule that denies counts as one that grants. Caught.
+/// Guards against counting a deny rule as access under a prefix.
 #[test]
 fn a_folder_is_reached_by_any_right_in_it() {
     for (rules, yes, no) in [
@@ -410,7 +409,7 @@ fn a_folder_is_reached_by_any_right_in_it() {
     assert!(Acl::compile(&[&Policy::root()], None, UnixMillis::new(0)).reaches("kv"));
 }
 
-/// Planted bug: a bound that is never reached. Caught.
+/// Guards against the limit on examined rules never taking effect.
 #[test]
 fn so_many_rules_in_the_way_of_each_other_are_not_all_looked_into() {
     use crate::types::limits::ACL_RULES_LOOKED_INTO_MAX;
@@ -420,6 +419,6 @@ fn so_many_rules_in_the_way_of_each_other_are_not_all_looked_into() {
         acl(&[&(grants + &deny("kv/+/+") + &deny(&below))])
     };
     assert!(!overruled(ACL_RULES_LOOKED_INTO_MAX).reaches("kv"));
-    // What isn't looked into is as it says of itself.
+    // A rule beyond the limit is assumed to apply.
     assert!(overruled(ACL_RULES_LOOKED_INTO_MAX + 1).reaches("kv"));
 }

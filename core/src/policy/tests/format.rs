@@ -1,4 +1,4 @@
-//! The canonical form.
+//! Tests of policy formatting.
 
 use proptest::prelude::*;
 
@@ -67,7 +67,7 @@ fn what_is_no_policy_is_not_formatted() {
     assert!(fmt("path \"a\" {").is_err());
 }
 
-/// Spaces, line breaks and comments, as they may stand between any two words.
+/// Generates whitespace and comments that may appear between any two tokens.
 fn gap() -> impl Strategy<Value = String> {
     let part = prop_oneof![
         6 => Just(" ".to_owned()),
@@ -81,7 +81,7 @@ fn gap() -> impl Strategy<Value = String> {
     proptest::collection::vec(part, 1..4).prop_map(|parts| parts.concat())
 }
 
-/// The words of a policy.
+/// Generates the tokens of a policy.
 fn words() -> impl Strategy<Value = Vec<&'static str>> {
     let attribute = proptest::sample::select(vec![
         "capabilities = [ \"read\" , \"list\" , ]",
@@ -115,7 +115,7 @@ fn text() -> impl Strategy<Value = String> {
     })
 }
 
-/// The comments of a text, by a scan of its own.
+/// Returns the sorted lower-case letters in all comments, using a scanner independent of the lexer.
 fn comment_letters(text: &str) -> String {
     let mut letters = String::new();
     let mut rest = text;

@@ -1,4 +1,4 @@
-//! Writing, reading, deleting and listing, in a world with tokens.
+//! Tests of writing, reading, deleting and listing policies in a test cluster.
 
 use crate::{
     policy::{
@@ -81,7 +81,7 @@ fn names(world: &TestCluster, by: &TokenId, limit: usize) -> Vec<String> {
 fn a_policy_is_kept_as_it_was_written_and_listed_over_pages() {
     let (mut world, root) = TestCluster::with_root(1);
     let json = r#"{"path": {"a": {"capabilities": ["read"]}}}"#;
-    // In base64, as some clients send it; and anew.
+    // Some clients send base64. Each write replaces the previous text.
     let encoded = "cGF0aCAiYSIgeyBjYXBhYmlsaXRpZXMgPSBbInJlYWQiXSB9";
     for (text, kept) in [
         (TEXT, TEXT),
@@ -147,8 +147,8 @@ fn a_change_acts_at_once_and_a_plan_on_the_old_text_is_sent_back() {
     world.write_policy("default", allow);
     assert_eq!(reason(shown(&world, &token, "x")), "POLICY_NOT_FOUND");
     world.write_policy("default", TEXT);
-    // Planned while it was allowed; the policy goes before it is sequenced. The second plan
-    // finds what the first one compiled: it must rest on the policy as much.
+    // The request is planned while it is allowed, and the policy changes before it commits. The
+    // second plan hits the ACL cache, and must still have the policy in its read set.
     for _ in 0..2 {
         let (reads, _) = plan(&mut world, |context, random| -> Result<_, TokenError> {
             let caller = identify(context, &token)?;
@@ -168,7 +168,7 @@ fn plan_write(world: &mut TestCluster, by: &TokenId, policy: &str, text: &str) -
     })
 }
 
-/// One that doesn't exist yet is read, too: it may deny what others grant.
+/// A missing policy is in the read set too, because once created it may deny what the others grant.
 #[test]
 fn a_policy_that_comes_into_being_sends_plans_back() {
     let (mut world, root) = TestCluster::with_root(6);
@@ -212,7 +212,7 @@ fn capabilities_are_those_of_the_token_that_is_asked_about() {
     assert_eq!(reason(gone), "TOKEN_NOT_FOUND");
 }
 
-/// The rule, and the policies that it comes from, for who may read all policies of the token.
+/// A caller who may read all of a token's policies gets the deciding rule and its source policies.
 #[test]
 fn capabilities_are_explained_to_who_may_read_the_policies() {
     let (mut world, root) = TestCluster::with_root(7);
@@ -249,7 +249,7 @@ fn capabilities_are_explained_to_who_may_read_the_policies() {
     assert_eq!(shown[0].capabilities, ["list", "read"]);
     let rule = shown[1].rule.clone().unwrap();
     assert_eq!((rule.path, rule.policies.len()), (None, 2));
-    // It may read one of its two policies.
+    // The token may read only one of its two policies.
     let refused = asked(&world, &token, Target::Caller);
     assert_eq!(reason(refused), "PERMISSION_DENIED");
     let more = both.replace("acl/a", "acl/+");

@@ -1,4 +1,4 @@
-//! Constraints on parameters.
+//! Tests of parameter constraints.
 
 use super::*;
 use crate::policy::Operation::*;
@@ -24,7 +24,7 @@ fn texts(all: &[(&'static str, &'static str)]) -> Vec<(&'static str, Value<'stat
         .collect()
 }
 
-/// `rules`, then what they admit, then what not.
+/// Asserts that `rules` allow each parameter set in `accepted` and deny each in `rejected`.
 fn check(
     rules: &[&str],
     yes: &[&[(&'static str, &'static str)]],
@@ -63,7 +63,7 @@ fn allowed_names_and_values() {
         &[&[("k", "1"), ("other", "z")], &[("other", "z")]],
         &[&[("k", "9")], &[("k", "9"), ("other", "z")]],
     );
-    // Alone, "*" allows everything, whatever values it lists: as with Vault and OpenBao.
+    // As in Vault and OpenBao, a lone "*" allows everything, whatever values it lists.
     check(
         &["allowed_parameters = { \"*\" = [\"a\"] }"],
         &[&[("k", "b")]],
@@ -165,7 +165,7 @@ fn required_must_be_there_as_engines_read_it() {
         ],
         &[&[], &[("a", "1")], &[("A", "1"), ("b", "2")]],
     );
-    // Required isn't allowed.
+    // A required parameter is not implicitly allowed.
     check(
         &["required_parameters = [\"a\"] allowed_parameters = { b = [] }"],
         &[],
@@ -189,7 +189,7 @@ fn required_must_be_there_as_engines_read_it() {
 
 #[test]
 fn constraints_of_several_policies_come_together() {
-    // Values and names add up, in either order.
+    // Names and values are combined, in either order.
     let (a, b) = (
         "allowed_parameters = { k = [\"1\"] x = [\"1\"] }",
         "allowed_parameters = { k = [\"2\"] x = [] y = [] }",
@@ -212,7 +212,7 @@ fn constraints_of_several_policies_come_together() {
             &[&[("k", "1")], &[("k", "2")], &[("x", "9")]],
         );
     }
-    // A rule without constraints doesn't lift those of another.
+    // An unconstrained rule does not lift another rule's constraints.
     for rules in [
         ["", "allowed_parameters = { k = [] }"],
         ["allowed_parameters = { k = [] }", ""],
@@ -227,7 +227,7 @@ fn constraints_of_several_policies_come_together() {
         &[&[("a", ""), ("b", "")]],
         &[&[("a", "")], &[("b", "")]],
     );
-    // A rule that denies the path takes them with it, and nothing comes after.
+    // A deny rule overrides all other rules on the path, including later ones.
     let denied = acl(&[
         &rule(a),
         "path \"x\" { capabilities = [\"deny\"] }",
@@ -236,7 +236,7 @@ fn constraints_of_several_policies_come_together() {
     assert!(!admits(&denied, &[]));
 }
 
-/// Both forms of a request: as it was sent, and as it was taken.
+/// Checks constraints against both the raw and the parsed form of a request.
 #[test]
 fn what_is_denied_is_denied_in_every_form_and_what_is_allowed_in_one() {
     let sent = |text: &'static str| {
@@ -260,7 +260,8 @@ fn what_is_denied_is_denied_in_every_form_and_what_is_allowed_in_one() {
     ] {
         assert_eq!(passes(constraints, &sent("8h")), allowed, "{constraints}");
     }
-    // What can't be read fulfils nothing, and who sends nothing is asked for nothing.
+    // Undecodable parameters satisfy no constraint. Implied values are not checked if the caller
+    // sent nothing.
     let unread = Parameters::default().spelled(None);
     assert!(!passes("allowed_parameters = { ttl = [] }", &unread) && passes("", &unread));
     let mut own = Parameters::default();

@@ -1,4 +1,4 @@
-//! What a policy may say, and what is refused.
+//! Tests of accepted and rejected policy syntax.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -61,7 +61,7 @@ fn json_in_its_forms() {
     assert!(parse(r#"{"path": {"\ud83d\ude00": {}}}"#).is_ok());
 }
 
-/// What OpenBao takes beside capabilities and parameters.
+/// Covers the rule keys that OpenBao accepts besides capabilities and parameters.
 #[test]
 fn what_rules_demand_of_lists_and_of_others() {
     let at = |texts: &[&str], seconds: u64| {
@@ -69,7 +69,7 @@ fn what_rules_demand_of_lists_and_of_others() {
         let policies: Vec<_> = policies.iter().collect();
         Acl::compile(&policies, None, UnixMillis::new(seconds * 1000))
     };
-    // A rule ends, and a broader one decides.
+    // When a rule expires, a broader one applies.
     let ends = "path \"a/x\" { capabilities = [\"deny\"] expiration = \"1970-01-01T00:00:10Z\" } \
                 path \"a/y\" { capabilities = [\"read\"] expiration = 20 } \
                 path \"a/x\" { capabilities = [\"list\"] expiration = \"5\" comment = \"for now\" } \
@@ -89,7 +89,7 @@ fn what_rules_demand_of_lists_and_of_others() {
             "{now}"
         );
     }
-    // Of several bounds the lowest holds; zero is none.
+    // The lowest limit wins, and zero means no limit.
     let lists = |rule: &str| format!("path \"kv/\" {{ capabilities = [\"list\"] {rule} }}");
     let page_rows = |rules: &[&str]| {
         let texts: Vec<_> = rules.iter().map(|rule| lists(rule)).collect();
@@ -100,7 +100,7 @@ fn what_rules_demand_of_lists_and_of_others() {
     let (fifty, seven) = ("pagination_limit = 50", "pagination_limit = \"7\"");
     assert_eq!(page_rows(&[fifty, seven, "pagination_limit = 0"]), Some(7));
     assert_eq!(page_rows(&["pagination_limit = -1", ""]), None);
-    // Names show where what they stand for may be read.
+    // A name is listed only if the caller may read the path that it maps to.
     let shown = lists(
         "list_scan_response_keys_filter_path = \"{{ .path | replace \"kv\" \"data\" }}{{ .key }}\"",
     );
@@ -114,7 +114,7 @@ fn what_rules_demand_of_lists_and_of_others() {
     );
     let rules = acl.list_rules("kv/").unwrap();
     assert!(rules.shows("a") && rules.shows("b/") && !rules.shows("b") && !rules.shows("c"));
-    // Nobody can consent: denied, and not granted without.
+    // MFA and control groups are unsupported, so a rule that requires them denies the request.
     for demand in ["mfa_methods = [\"totp\"]", "control_group { ttl = \"1h\" }"] {
         let text = format!("path \"a\" {{ capabilities = [\"read\"] {demand} }}");
         let acl = at(&[&text], 0);
@@ -216,37 +216,37 @@ fn mistakes_are_refused_with_line_and_path() {
             "path \"x\" {capabilities=\"read\"}",
             1,
             Some("x"),
-            "has to be a list",
+            "must be a list",
         ),
         (
             "path \"x\" {capabilities=[1]}",
             1,
             Some("x"),
-            "has to be a string",
+            "must be a string",
         ),
         (
             "path \"x\" {policy=\"read\" policy=\"write\"}",
             1,
             Some("x"),
-            "stands twice",
+            "duplicate key",
         ),
         (
             "path \"x\" {allowed_parameters={k=[] K=[]}}",
             1,
             Some("x"),
-            "stands twice",
+            "duplicate key",
         ),
         (
             "path \"x\" {allowed_parameters={k=\"v\"}}",
             1,
             Some("x"),
-            "has to be a list",
+            "must be a list",
         ),
         (
             "path \"x\" {allowed_parameters={k=[{a=1}]}}",
             1,
             Some("x"),
-            "has to be a string, a number",
+            "must be a string, a number",
         ),
         (
             "path \"x\" {allowed_parameters={k=[0y10]}}",
@@ -264,31 +264,31 @@ fn mistakes_are_refused_with_line_and_path() {
             "path \"x\" {required_parameters=[true]}",
             1,
             Some("x"),
-            "has to be a string",
+            "must be a string",
         ),
         (
             "path \"x\" {min_wrapping_ttl=\"5 minutes\"}",
             1,
             Some("x"),
-            "not a duration",
+            "invalid duration",
         ),
         ("path \"x\" {min_wrapping_ttl=-1}", 1, Some("x"), "negative"),
         (
             "path \"x\" {min_wrapping_ttl=9 max_wrapping_ttl=8}",
             1,
             Some("x"),
-            "is below",
+            "must not be less than",
         ),
-        ("path \"x/+*\" {}", 1, Some("x/+*"), "is no wildcard"),
+        ("path \"x/+*\" {}", 1, Some("x/+*"), "is not a valid wildcard"),
         (
             "path \"x\" \"y\" { policy = \"deny\" }",
             1,
             Some("x"),
-            "this one would not be denied",
+            "the second path would not be denied",
         ),
         ("path \"x\" = {}", 1, None, "expected \"{\""),
-        ("path {}", 1, None, "a path in quotes"),
-        ("path = { x = {} }", 1, None, "a path in quotes"),
+        ("path {}", 1, None, "a quoted path"),
+        ("path = { x = {} }", 1, None, "a quoted path"),
         ("path \"x\" {} }", 1, None, "expected a key"),
         (
             "path \"x\" {capabilities=[\"read\" \"list\"]}",
@@ -296,8 +296,8 @@ fn mistakes_are_refused_with_line_and_path() {
             None,
             "expected \",\" or \"]\"",
         ),
-        ("path \"x {}\n", 1, None, "a string doesn't end"),
-        ("/* path", 1, None, "a comment doesn't end"),
+        ("path \"x {}\n", 1, None, "unterminated string"),
+        ("/* path", 1, None, "unterminated comment"),
         ("path \"\\x\" {}", 1, None, "unknown escape"),
         ("path \"\\ud800\" {}", 1, None, "unknown escape"),
         ("path <<E\nE\n {}", 1, None, "expected \"=\" or \"{\""),
@@ -305,14 +305,14 @@ fn mistakes_are_refused_with_line_and_path() {
             "path \"x\" {policy=<<E\nread\n",
             1,
             None,
-            "here-document doesn't end",
+            "unterminated heredoc",
         ),
-        ("path ; {}", 1, None, "nothing stands between"),
-        ("path ? {}", 1, None, "can't stand here"),
+        ("path ; {}", 1, None, "separate attributes"),
+        ("path ? {}", 1, None, "unexpected character"),
         ("name = \"root\"", 1, None, "built in"),
         ("name = \" ROOT \"", 1, None, "built in"),
         ("name = \"r\u{f6}\u{f6}t\"", 1, None, "printable ASCII"),
-        ("name = 1", 1, None, "has to be a string"),
+        ("name = 1", 1, None, "must be a string"),
         ("name \"x\" { }", 1, None, "expected \"=\""),
         ("{\"path\": {\"x\": 1}}", 1, None, "expected a block"),
         ("{\"path\": [1]}", 1, None, "expected a block"),
@@ -324,7 +324,7 @@ fn mistakes_are_refused_with_line_and_path() {
         ),
         ("{\"pth\": {}}", 1, None, "unknown key"),
         ("{\n\"path\": {},,}", 2, None, "a key in double quotes"),
-        ("{\"path\": {}} x", 1, None, "expected the end"),
+        ("{\"path\": {}} x", 1, None, "expected end of input"),
         ("{\"path\": {}", 1, None, "expected \",\" or \"}\""),
         ("{\"path\" {}}", 1, None, "expected \":\""),
         (
@@ -334,8 +334,8 @@ fn mistakes_are_refused_with_line_and_path() {
             "a number",
         ),
         ("{\"path\": nil}", 1, None, "expected a value"),
-        ("{\"a\nb\": 1}", 1, None, "a string doesn't end"),
-        ("{\"a\u{7}b\": 1}", 1, None, "a control character"),
+        ("{\"a\nb\": 1}", 1, None, "unterminated string"),
+        ("{\"a\u{7}b\": 1}", 1, None, "unexpected control character"),
         ("{\"\\ud800x\": 1}", 1, None, "unknown escape"),
     ] {
         let error = refused(text);
@@ -391,7 +391,7 @@ fn bounds_hold_and_no_depth_overflows_the_stack() {
     assert_eq!(kind(&format!("{{\"a\":{}", many(200_000, "["))), TOO_DEEP);
     assert_eq!(
         kind(&many(50_000, "/* ")),
-        PolicyErrorKind::Syntax(SyntaxErrorKind::Unterminated("a comment"))
+        PolicyErrorKind::Syntax(SyntaxErrorKind::Unterminated("comment"))
     );
 }
 

@@ -1,4 +1,5 @@
-//! The index against the reference, and that no spelling of a path gains anything.
+//! Property tests: the index agrees with the reference implementation, and alternative spellings of
+//! a path gain no access.
 
 use proptest::prelude::*;
 
@@ -7,11 +8,12 @@ use super::*;
 use crate::policy::decide::is_canonical;
 use crate::types::{Path, PolicyName};
 
-/// Segments of the paths that are asked for: all of up to four, with and without a slash.
+/// Segments of the request paths. Every path of up to four segments is tested, with and without a
+/// trailing slash.
 const SEGMENTS: [&str; 5] = ["a", "b", "ab", "+", "*"];
 
-/// Triples of policies, path and operation that each run compares, unless
-/// `TENURE_POLICY_TRIPLES` says otherwise.
+/// The number of (policies, path, operation) triples to compare, unless `TENURE_POLICY_TRIPLES`
+/// overrides it.
 const TRIPLES_DEFAULT: usize = 1_000_000;
 
 fn paths() -> Vec<String> {
@@ -42,10 +44,10 @@ fn pattern() -> impl Strategy<Value = String> {
     let start = prop_oneof![8 => Just(""), 1 => Just("/")];
     (start, segments, end)
         .prop_map(|(start, segments, end)| start.to_owned() + &segments.join("/") + end)
-        .prop_filter("+* is refused", |pattern| !pattern.contains("+*"))
+        .prop_filter("+* is rejected", |pattern| !pattern.contains("+*"))
 }
 
-/// A pattern that matches one certain path, so that many of a model meet on it.
+/// Generates patterns that all match the same path, so that many rules compete for it.
 fn mask() -> impl Strategy<Value = String> {
     let path = ["ab", "a", "b", "ab"];
     let plus = proptest::array::uniform4(proptest::bool::weighted(0.4));
@@ -74,7 +76,7 @@ fn models() -> impl Strategy<Value = Vec<Model>> {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "how long a test runs is its caller's choice"
+    reason = "the environment sets how long the test runs"
 )]
 fn triples() -> usize {
     let asked = std::env::var("TENURE_POLICY_TRIPLES").ok();
@@ -111,7 +113,7 @@ fn the_index_decides_as_the_reference_does() {
                     operation
                 );
             }
-            // What is shown is what is decided.
+            // The reported capabilities agree with the decisions.
             if !path.ends_with('/') {
                 let mut shown: Vec<_> = one.iter().flatten().map(|one| one.as_str()).collect();
                 shown.sort_unstable();
@@ -131,7 +133,7 @@ fn the_index_decides_as_the_reference_does() {
     }
 }
 
-/// Other ways to write a path that somebody might take for the same.
+/// Returns non-canonical spellings that could be mistaken for `path`.
 fn spellings(path: &str) -> Vec<String> {
     vec![
         format!("/{path}"),
@@ -166,15 +168,15 @@ proptest! {
                 }
             }
         }
-        // A slash at the end is a list's own; elsewhere it is another path.
+        // A trailing slash makes no difference to a list.
         for operation in [Operation::List, Operation::Scan] {
             let with = some.decide(&[&path, "/"].concat(), operation, None).allowed();
             prop_assert_eq!(with, allows(&some, operation, &path));
         }
     }
 
-    /// Planted bug: of a rule with `*` only the level right below is looked at, where a deny of just
-    /// that level hides it. Caught.
+    /// Guards against checking a `*` rule only one level down, where a deny on just that level
+    /// would hide it.
     #[test]
     fn whoever_may_do_something_in_a_folder_reaches_it(models in models()) {
         let texts: Vec<_> = models.iter().map(text_of).collect();

@@ -1,11 +1,11 @@
-//! Policies straight from their rules: every rule is tried, wildcards by backtracking, the
-//! best by pairwise comparison. Slow, and short enough to be read.
+//! A slow but simple reference implementation of policy matching. It tries every rule, matches
+//! wildcards by backtracking, and picks the winner by pairwise comparison.
 
 use std::cmp::Ordering;
 
 use super::*;
 
-/// A policy as pairs of a path and what is granted there.
+/// A policy as a list of paths and their capabilities.
 pub(super) type Model = Vec<(String, Vec<Capability>)>;
 
 pub(super) fn text_of(model: &Model) -> String {
@@ -58,7 +58,7 @@ fn is_exact(parts: &[Part]) -> bool {
     parts.iter().all(|part| matches!(part, Part::Char(_)))
 }
 
-/// The order of precedence, line by line.
+/// Compares two patterns by precedence, one criterion at a time.
 fn precedence(a: &str, b: &str) -> Ordering {
     let (a_parts, b_parts) = (parts(a), parts(b));
     let first_wildcard = |parts: &[Part]| {
@@ -76,7 +76,8 @@ fn precedence(a: &str, b: &str) -> Ordering {
     order.then(a.cmp(b))
 }
 
-/// What is granted on a path, with deny alone if it is among it; `None` without a rule.
+/// Returns the capabilities on `path`, reduced to `deny` if that is among them. Returns `None` if
+/// no rule matches.
 pub(super) fn granted(models: &[Model], path: &str, list: bool) -> Option<Vec<Capability>> {
     let bare = path.strip_suffix('/').unwrap_or(path);
     let folder = format!("{bare}/");

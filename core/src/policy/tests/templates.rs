@@ -1,4 +1,4 @@
-//! Templates in paths: what fills them, and what an identity can't do.
+//! Tests of templated paths, including hostile identity values.
 
 use super::*;
 use crate::policy::Operation::Read;
@@ -80,7 +80,7 @@ fn what_cannot_be_filled_is_skipped() {
         "s/{{identity.entity.aliases.auth_k8s_1.metadata.none}}*",
         "s/{{identity.groups.names.others.id}}*",
         "s/{{identity.groups.ids.ops.name}}*",
-        // Vault and OpenBao take them, too.
+        // Vault and OpenBao also accept unknown directives.
         "s/{{identity.entity.nme}}*",
         "s/{{time.now}}*",
         "s/{{}}*",
@@ -89,14 +89,14 @@ fn what_cannot_be_filled_is_skipped() {
         assert!(!reads(template, Some(&joe), "s/x"), "{template}");
     }
     assert!(!reads("s/{{identity.entity.name}}*", Some(&bare), "s/x"));
-    // The other rules of the policy stay.
+    // The policy's other rules still apply.
     let text = "path \"s/{{identity.entity.id}}\" { capabilities = [\"read\"] } path \"a\" { capabilities = [\"read\"] }";
     assert!(allows(&acl(&[text]), Read, "a"));
 }
 
 #[test]
 fn a_value_stands_for_itself() {
-    // Wildcards are ordinary characters, wherever they come to stand.
+    // Wildcard characters in a substituted value are literal in every position.
     for (name, template, yes, no) in [
         ("+", "s/{{identity.entity.name}}/a", "s/+/a", "s/x/a"),
         ("+", "{{identity.entity.name}}", "+", "x"),
@@ -121,7 +121,7 @@ fn a_value_stands_for_itself() {
         assert!(reads(template, Some(&someone), yes), "{template} {name}");
         assert!(!reads(template, Some(&someone), no), "{template} {name}");
     }
-    // What doesn't fit into one segment fills nothing.
+    // A value that is not a single segment makes the rule not apply.
     for name in ["a/b", "/", "a/", "../a", "a\nb", "a\0"] {
         let someone = identity(name);
         for path in ["s/a/b", "s/a", "s/x", "s/a/b/x", "a"] {
@@ -131,13 +131,13 @@ fn a_value_stands_for_itself() {
             );
         }
     }
-    // Dots may fill a segment, but no canonical path has such a one.
+    // ".." can be substituted, but matches no canonical path.
     assert!(!reads(
         "s/{{identity.entity.name}}/a",
         Some(&identity("..")),
         "s/../a"
     ));
-    // A filled "+" and a wildcard "+" are two paths: a deny on one isn't on the other.
+    // A substituted "+" and a wildcard "+" are different patterns, so their rules are not merged.
     let text = "path \"s/{{identity.entity.name}}\" { capabilities = [\"deny\"] } path \"s/+\" { capabilities = [\"read\"] }";
     let policy = parse(text).unwrap();
     let acl = Acl::compile(&[&policy], Some(&identity("+")), UnixMillis::new(0));
@@ -147,11 +147,11 @@ fn a_value_stands_for_itself() {
 #[test]
 fn bad_templates_are_refused() {
     for (path, part) in [
-        ("a/{{identity.entity.id", "pair up"),
-        ("a/identity.entity.id}}", "pair up"),
-        ("{{identity.entity.id}}}}", "pair up"),
-        ("{{{{identity.entity.id}}}}", "pair up"),
-        // What would be denied for nobody.
+        ("a/{{identity.entity.id", "unbalanced braces"),
+        ("a/identity.entity.id}}", "unbalanced braces"),
+        ("{{identity.entity.id}}}}", "unbalanced braces"),
+        ("{{{{identity.entity.id}}}}", "unbalanced braces"),
+        // Deny rules that could never apply.
         ("{{}}", "would deny nothing"),
         ("{{identity.entity.idd}}", "would deny nothing"),
         ("{{identity.entity.aliases.x}}", "would deny nothing"),
@@ -176,16 +176,17 @@ fn a_rule_that_grants_nothing_is_told() {
     for (text, part) in [
         (
             "path \"a/{{identity.groups.names.x.id}}\" {}",
-            "line 1, column 6: path \"a/{{identity.groups.names.x.id}}\": there are no groups yet",
+            "line 1, column 6: path \"a/{{identity.groups.names.x.id}}\": groups are not \
+             supported",
         ),
-        ("path \"a/{{foo}}\" {}", "nothing fills {{foo}}"),
+        ("path \"a/{{foo}}\" {}", "unknown template variable {{foo}}"),
         (
             "path \"a\" \"b\" {}",
-            "\"b\" means nothing: a rule has one path",
+            "\"b\" is ignored: a rule takes only one path",
         ),
         (
             "path \"a\" { mfa_methods = [\"x\"] }",
-            "nobody can consent yet",
+            "mfa_methods and control_group are not supported",
         ),
     ] {
         assert!(warnings(text).contains(part), "{text}: {}", warnings(text));
