@@ -1,6 +1,6 @@
-//! What every process that listens needs: listeners with their bounds, the reader of configurations, logs
-//! and metrics. It decides nothing about tokens or policies, and knows no store: it bounds, names and
-//! measures what comes in, and hands it on.
+//! Infrastructure shared by the server and the agent: listeners and their limits, configuration
+//! parsing, signals, logs and metrics. This crate limits, identifies and measures incoming
+//! requests. It does no authorization and has no access to storage.
 
 pub mod config;
 pub mod limits;

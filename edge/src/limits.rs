@@ -1,48 +1,48 @@
-//! Every bound of the edge, with its unit in its name. Holds no logic beyond the defaults.
+//! Limits and timeouts of listeners and telemetry. Each name includes its unit.
 
 use std::time::Duration;
 
-/// Most client connections at once. One costs about 20 KiB when idle, so the cap is worth some
-/// 80 MiB. A newcomer above it takes the place of the connection that needs it least, or is closed
-/// before its handshake.
+/// Default maximum number of client connections. An idle one costs about 20 KiB, so about 80 MiB in
+/// total. Above the limit, a new connection preempts the lowest-priority one, or is closed before
+/// its handshake.
 pub const CONNECTIONS_MAX: usize = 4_096;
-/// Upper end of what the configuration accepts for the connection cap.
+/// Highest configurable `max_connections`.
 pub const CONNECTIONS_CEILING: usize = 100_000;
-/// Most streams of one connection. A client multiplexes calls; one client alone must not be able
-/// to fill the request cap.
+/// Default maximum number of streams per connection. It keeps one multiplexing client from using up
+/// the in-flight request limit.
 pub const CONCURRENT_STREAMS_MAX: u32 = 256;
-/// Upper end of what the configuration accepts for streams of one connection.
+/// Highest configurable `max_concurrent_streams`.
 pub const CONCURRENT_STREAMS_CEILING: u32 = 10_000;
-/// Most requests being worked on at once, over all connections. More are refused at once:
-/// a queue would only turn overload into timeouts. A request counts from when all of it is there.
+/// Default maximum number of in-flight requests over all connections. A request counts once its
+/// body has arrived. Excess requests are rejected immediately, because queueing would only turn
+/// overload into timeouts.
 pub const INFLIGHT_REQUESTS_MAX: usize = 1_024;
-/// Upper end of what the configuration accepts for requests in flight.
+/// Highest configurable `max_inflight_requests`.
 pub const INFLIGHT_REQUESTS_CEILING: usize = 100_000;
-/// Most requests whose body is not wholly there yet. With more, the one that has waited longest is
-/// given up.
+/// Maximum number of requests whose body is still arriving. Above it, the oldest is aborted.
 pub const ARRIVING_REQUESTS_MAX: usize = 4_096;
-/// The body of a request must be there within so long, and the time that its bytes take at
+/// Time allowed for a request body to arrive, in addition to its transfer time at
 /// [`BODY_BYTES_PER_SECOND_MIN`].
 pub const BODY_MS_MAX: u64 = 10_000;
-/// Slowest sender of a body.
+/// Minimum transfer rate of a request body.
 pub const BODY_BYTES_PER_SECOND_MIN: usize = 16 << 10;
-/// Most calls whose answer is not wholly sent yet, streams such as Watch included. Together with
-/// the send buffer of a stream this bounds what slow readers can hold.
+/// Maximum number of calls whose response is not fully sent, including streams such as Watch. With
+/// the per-stream send buffer, it bounds the memory that slow readers can hold.
 pub const OPEN_CALLS_MAX: usize = 16_384;
-/// Most bytes of one request message. Above what one transaction can hold, so that the caller of
-/// a too large write learns it from the write path and not from the transport.
+/// Default maximum size of a request message. It exceeds the transaction size limit, so an
+/// oversized write gets its error from the write path rather than from the transport.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
-/// Upper end of what the configuration accepts for one request message: a standby must be
-/// able to pass it on, and a transaction is smaller still.
+/// Highest configurable `max_request_size`. A standby must be able to forward the request, and
+/// transactions are smaller still.
 pub const REQUEST_BYTES_CEILING: usize = 8 << 20;
-/// Bytes of a client stream that are read ahead of its handler.
+/// Bytes of a client stream that are buffered ahead of its handler.
 pub const STREAM_READ_AHEAD_BYTES: usize = 64 << 10;
-/// Most bytes of request messages held at once, over all listeners. They are read before anyone
-/// knows whose call it is; what comes above it is refused. A decoded message may be a second copy
-/// of its bytes: the memory of a machine has to have room for both.
+/// Maximum total size of buffered request messages over all listeners. They are read before
+/// authentication, and excess requests are rejected. Decoding may copy a message, so memory use can
+/// be twice this.
 pub const REQUEST_BODIES_BYTES_MAX: usize = 128 << 20;
-/// So much of each message doesn't count: calls as people make them go on while large ones are
-/// refused. The cap of requests in flight bounds these bytes.
+/// Bytes of each message that are not counted, so that ordinary requests still work while large
+/// ones are rejected. The in-flight request limit bounds their total.
 pub const REQUEST_BYTES_FREE: usize = 4 << 10;
 /// Maximum bytes of responses and stream messages that wait to be read, over all listeners.
 pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -52,133 +52,136 @@ pub const RESPONSE_BYTES_FREE: usize = 4 << 10;
 pub const SHORT_RESPONSE_BYTES: usize = 64 << 10;
 /// Additional memory for short responses, used when [`RESPONSE_BYTES_MAX`] is exhausted.
 pub const SHORT_RESPONSES_RESERVE_BYTES: usize = 32 << 20;
-/// Most questions about health at once, beside all other requests.
+/// Maximum number of concurrent health checks, counted separately from other requests.
 pub const HEALTH_CALLS_MAX: usize = 1_024;
-/// Most bytes of what a refusal says. It travels in headers twice, where three bytes may stand for one, and
-/// many clients take 8 KiB of them.
+/// Maximum length of an error message. It is sent twice in headers, encoding can triple its size,
+/// and many clients limit headers to 8 KiB.
 pub const REFUSAL_BYTES_MAX: usize = 1_536;
-/// Most bytes of the header list of one request: a 4,000-character token and its company fit.
+/// Default maximum size of a request's headers. It fits a 4,000-character token plus the usual
+/// headers.
 pub const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// Upper end of what the configuration accepts for headers.
+/// Highest configurable `max_header_size`.
 pub const HEADER_BYTES_CEILING: u32 = 1 << 20;
-/// Longest time a request may take, unless the client asks for less. Vault's default.
+/// Default maximum duration of a request, as in Vault. A client may ask for less.
 pub const REQUEST_DURATION_MAX_MS: u64 = 90_000;
-/// Upper end of what the configuration accepts for the time of a request.
+/// Highest configurable `max_request_duration`.
 pub const REQUEST_DURATION_CEILING_MS: u64 = 3_600_000;
-/// Longest time from accept to a finished TLS handshake, and again to the HTTP/2 preface.
+/// Timeout from accept to a completed TLS handshake, and again from there to the HTTP/2 preface.
 pub const HANDSHAKE_MS_MAX: u64 = 10_000;
-/// A connection without a call is closed (politely) after so long; good clients reconnect.
+/// Idle time after which a connection is closed gracefully. Clients are expected to reconnect.
 pub const CONNECTION_IDLE_MS_MAX: u64 = 300_000;
-/// A connection is asked to end after so long, so that load spreads again after a restart and a
-/// rotated certificate reaches everyone.
+/// Age at which a connection is closed gracefully, so that load rebalances after a restart and all
+/// clients see a rotated certificate.
 pub const CONNECTION_AGE_MS_MAX: u64 = 3_600_000;
-/// Calls of an aged connection get so long to end before it is cut.
+/// Time that calls on an aged connection have to finish before it is closed forcibly.
 pub const CONNECTION_AGE_GRACE_MS: u64 = 60_000;
-/// On shutdown, calls in flight get so long to end before their connections are cut.
+/// Time that in-flight calls have to finish on shutdown before their connections are closed.
 pub const DRAIN_MS_MAX: u64 = 10_000;
-/// A silent connection is pinged after so long.
+/// Interval of HTTP/2 keep-alive pings on a silent connection.
 pub const HTTP2_PING_INTERVAL_MS: u64 = 30_000;
-/// A ping must be answered within so long.
+/// Timeout of an HTTP/2 keep-alive ping.
 pub const HTTP2_PING_TIMEOUT_MS: u64 = 10_000;
-/// The head of an HTTP/1.1 request must be complete within so long. It counts from the end of the
-/// request before it, so that an idle connection that is kept alive ends after so long, too.
+/// Timeout for receiving an HTTP/1.1 request head. It starts when the previous request ends, so it
+/// also closes idle keep-alive connections.
 pub const HTTP1_HEAD_MS_MAX: u64 = 60_000;
-/// Most headers of one HTTP/1.1 request. Vault's clients send a dozen.
+/// Maximum number of headers in an HTTP/1.1 request. Vault's clients send about a dozen.
 pub const HTTP1_HEADERS_MAX: usize = 100;
-/// Smallest buffer for the head of an HTTP/1.1 request: the HTTP library takes no less.
+/// Minimum buffer size for an HTTP/1.1 request head, as the HTTP library requires.
 pub const HTTP1_BUFFER_BYTES_MIN: usize = 8 << 10;
-/// What a stream may send before we read it.
+/// HTTP/2 flow control window of a stream.
 pub const HTTP2_STREAM_WINDOW_BYTES: u32 = 1 << 20;
-/// What a connection may send before we read it: this, not streams times their window, is what a
-/// client can make one connection hold in memory.
+/// HTTP/2 flow control window of a connection. This, rather than the sum of the stream windows,
+/// bounds the unread data that one connection can hold in memory.
 pub const HTTP2_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
-/// Largest frame we accept: HTTP/2's own default; larger ones only help the sender of floods.
+/// Maximum HTTP/2 frame size. This is the protocol's default; larger frames only help flooding.
 pub const HTTP2_FRAME_BYTES_MAX: u32 = 16 << 10;
-/// Answer bytes that wait for one slow stream before its writer has to wait.
+/// Response bytes buffered per stream before a slow reader applies backpressure.
 pub const HTTP2_SEND_BUFFER_BYTES: usize = 64 << 10;
-/// Streams that a client opened and reset before we looked at them (rapid reset): above this the
-/// connection is ended.
+/// Maximum number of streams that a client resets before they are accepted (the rapid reset
+/// attack). Above it, the connection is closed.
 pub const HTTP2_PENDING_RESETS_MAX: usize = 20;
-/// Streams that *we* had to reset because of the client's errors: above this it is ended.
+/// Maximum number of streams that the server resets because of client errors. Above it, the
+/// connection is closed.
 pub const HTTP2_ERROR_RESETS_MAX: usize = 256;
 
-/// Most bytes of a too large HTTP body that are read and thrown away, so that a client that sends all
-/// before it reads learns why it was refused. Vault's limit of a body.
+/// Maximum bytes of an oversized HTTP body that are read and discarded, so that a client which
+/// sends everything before reading still receives the error. Equal to Vault's body size limit.
 pub const HTTP_DRAIN_BYTES_MAX: usize = 32 << 20;
 
-/// Longest time that a restore takes in a snapshot, whatever the time of other requests.
+/// Timeout for uploading a snapshot to restore, regardless of `max_request_duration`.
 pub const RESTORE_MS_MAX: u64 = 6 * 3_600_000;
 
-/// Most connections of the health-only listener: an orchestrator needs a handful.
+/// Maximum number of connections to the health-only listener. An orchestrator needs only a few.
 pub const HEALTH_CONNECTIONS_MAX: usize = 64;
-/// Most streams of one connection of the health-only listener.
+/// Maximum number of streams per connection on the health-only listener.
 pub const HEALTH_CONCURRENT_STREAMS_MAX: u32 = 8;
-/// Most bytes of a health request: the name of a service.
+/// Maximum size of a health check request, which contains only a service name.
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 1 << 10;
-/// Most bytes of headers of a health request.
+/// Maximum size of a health check request's headers.
 pub const HEALTH_HEADER_BYTES_MAX: u32 = 4 << 10;
-/// Longest time of a health check.
+/// Timeout of a health check.
 pub const HEALTH_REQUEST_DURATION_MS_MAX: u64 = 5_000;
 
-/// Most connections of the metrics listener.
+/// Maximum number of connections to the metrics listener.
 pub const METRICS_CONNECTIONS_MAX: usize = 16;
-/// A request to the metrics listener must be complete within so long.
+/// Timeout of a request to the metrics listener.
 pub const METRICS_REQUEST_MS_MAX: u64 = 10_000;
 
-/// Log lines that wait for a slow output; above this, lines are dropped and counted.
+/// Maximum number of log lines queued for a slow output. Further lines are dropped and counted.
 pub const LOG_QUEUE_LINES_MAX: usize = 16_384;
-/// Longest wait at the end of the process for log lines to be written.
+/// Timeout for flushing the log when the process exits.
 pub const LOG_FLUSH_MS_MAX: u64 = 2_000;
-/// The same message is written once in so long: a peer that is away for days must not fill a disk.
+/// Deduplication window of log messages, so that a peer that is down for days cannot fill the disk.
 pub const LOG_REPEAT_MS: u64 = 60_000;
-/// What only informs may be written so often in that time: a node that is sealed, opened and sealed.
+/// How often an informational message may repeat within the window, such as when a node is sealed,
+/// unsealed and sealed again.
 pub const LOG_NEWS_PER_MINUTE: u32 = 5;
-/// One place in the program writes so many lines in that time, whatever their texts.
+/// Maximum number of lines that one call site may log within the window, whatever their text.
 pub const LOG_PLACE_LINES_PER_MINUTE: u32 = 60;
-/// Messages that are remembered to tell their repetitions; some 400 bytes each.
+/// Maximum number of messages tracked for deduplication. Each takes about 400 bytes.
 pub const LOG_REPEATS_KEPT_MAX: usize = 1_024;
-/// Bytes of a message that are kept to say later what was left out.
+/// Bytes of a message that are stored to report later that it was suppressed.
 pub const LOG_REPEAT_TEXT_BYTES_MAX: usize = 256;
-/// How often it is looked for messages that came no more.
+/// Interval between checks for suppressed messages that have stopped repeating.
 pub const LOG_REPEATS_LOOK_MS: u64 = 10_000;
 
-/// How often certificate files are looked at for a change.
+/// Default interval between checks for changed certificate files.
 pub const TLS_RELOAD_POLL_MS: u64 = 10_000;
-/// After the system refused an accept (no file descriptors left), wait so long.
+/// Backoff after `accept` fails, such as when file descriptors run out.
 pub const ACCEPT_BACKOFF_MS: u64 = 100;
-/// Most bytes of a PROXY protocol header: addresses and what else a proxy tells.
+/// Maximum size of a PROXY protocol header, including its extensions.
 pub const PROXY_HEADER_BYTES_MAX: usize = 4 << 10;
-/// How often a header of which a part is there is looked at again.
+/// Polling interval while a PROXY protocol header is incomplete.
 pub const PROXY_HEADER_LOOK_MS: u64 = 5;
-/// Largest configuration, certificate or key file that is read.
+/// Maximum size of a configuration, certificate or key file.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// The bounds of one listener, as configured.
+/// The configured limits of one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeLimits {
-    /// Most connections at once.
+    /// Maximum number of connections.
     pub connections_max: usize,
-    /// Most streams of one connection.
+    /// Maximum number of streams per connection.
     pub concurrent_streams_max: u32,
-    /// Most requests being worked on at once.
+    /// Maximum number of in-flight requests.
     pub inflight_requests_max: usize,
-    /// Most calls not wholly answered yet.
+    /// Maximum number of calls whose response is not fully sent.
     pub open_calls_max: usize,
-    /// Most bytes of one request message.
+    /// Maximum size of a request message.
     pub request_bytes_max: usize,
-    /// Most bytes of the headers of one request.
+    /// Maximum size of a request's headers.
     pub header_bytes_max: u32,
-    /// Longest time of a request.
+    /// Maximum duration of a request.
     pub request_duration_max: Duration,
-    /// Longest time to a finished handshake.
+    /// Timeout of the handshake.
     pub handshake_max: Duration,
-    /// A connection without calls ends after so long.
+    /// Idle time after which a connection is closed.
     pub connection_idle_max: Duration,
-    /// A connection is asked to end after so long.
+    /// Age at which a connection starts to close gracefully.
     pub connection_age_max: Duration,
-    /// And is cut so long after that.
+    /// Time after `connection_age_max` at which the connection is closed forcibly.
     pub connection_age_grace: Duration,
-    /// Time for calls in flight on shutdown.
+    /// Time that in-flight calls have to finish on shutdown.
     pub drain_max: Duration,
 }
 
@@ -202,7 +205,7 @@ impl Default for EdgeLimits {
 }
 
 impl EdgeLimits {
-    /// The bounds of the health-only listener.
+    /// Returns the limits of the health-only listener.
     pub fn health_only() -> Self {
         Self {
             connections_max: HEALTH_CONNECTIONS_MAX,

@@ -1,13 +1,13 @@
-//! What a process asks of the system: keys stay out of core dumps and swap, and there are files enough for
-//! all else, however many connections there are.
+//! Process-level settings: keeps keys out of core dumps and swap, and reserves file descriptors so
+//! that connections cannot exhaust them.
 
 use rustix::{
     mm::{MlockAllFlags, mlockall},
     process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit},
 };
 
-/// Raises the limit on open files as far as the system allows. Gives how many connections of clients fit
-/// beside so many other files.
+/// Raises the open file limit to its hard limit. Returns how many client connections fit after
+/// reserving `reserved_files` descriptors.
 pub fn connections_allowed(files_kept: u64) -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -26,24 +26,25 @@ fn connections_of(files: u64, kept: u64) -> usize {
     usize::try_from(left).unwrap_or(usize::MAX)
 }
 
-/// Switches core dumps off, and locks memory if the limit on locked memory allows it: with a
-/// small limit every later allocation would fail.
+/// Disables core dumps, and locks memory if `RLIMIT_MEMLOCK` is unlimited. With a finite limit,
+/// locking would make later allocations fail.
 pub fn harden() {
     if set_dumpable_behavior(DumpableBehavior::NotDumpable).is_err() {
-        tracing::warn!("core dumps can't be switched off");
+        tracing::warn!("failed to disable core dumps");
     }
     let none = Rlimit {
         current: Some(0),
         maximum: Some(0),
     };
     if setrlimit(Resource::Core, none).is_err() {
-        tracing::warn!("the limit on core dumps can't be set");
+        tracing::warn!("failed to set the core dump size limit to 0");
     }
     let unlimited = getrlimit(Resource::Memlock).current.is_none();
     let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
     if !unlimited || mlockall(flags).is_err() {
         tracing::info!(
-            "memory is not locked: switch swap off, or raise the limit on locked memory (LimitMEMLOCK=infinity)"
+            "memory is not locked; disable swap, or raise the locked memory limit \
+             (LimitMEMLOCK=infinity)"
         );
     }
 }

@@ -1,8 +1,8 @@
-//! What ends a process, or has it read its configuration again.
+//! The Unix signals that stop a process or reload its configuration.
 
 use tokio::signal::unix::{self, SignalKind, signal};
 
-/// What a signal asks for.
+/// The action that a signal requests.
 pub enum Signal {
     /// SIGTERM, SIGINT.
     Stop,
@@ -10,7 +10,7 @@ pub enum Signal {
     Reload,
 }
 
-/// The signals that a process heeds.
+/// Handlers for the shutdown and reload signals.
 pub struct Signals {
     terminate: unix::Signal,
     interrupt: unix::Signal,
@@ -18,10 +18,10 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// From now on they wait for [`Self::next`].
+    /// Installs the handlers. From now on, signals are queued for [`Self::next`].
     ///
     /// # Errors
-    /// The system refuses a handler.
+    /// A signal handler could not be installed.
     pub fn listen() -> std::io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -30,7 +30,7 @@ impl Signals {
         })
     }
 
-    /// Waits for the next one. Dropping the future loses none.
+    /// Waits for the next signal. This is cancel-safe.
     pub async fn next(&mut self) -> Signal {
         tokio::select! {
             _ = self.terminate.recv() => Signal::Stop,

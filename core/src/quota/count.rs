@@ -1,10 +1,12 @@
-//! Lease-count quotas at work. What makes a lease or a token asks to be [admitted](admit_lease)
-//! by every quota that covers it; a transaction carries a [`Tally`] of what it makes and removes,
-//! which [`settle`] turns into changes of the counters, once, at its end.
+//! Enforces lease count quotas.
 //!
-//! What was made and what has ended are two counters, and a grant doesn't rest on the second one:
-//! it only grows, so an old value of it refuses too early and never too late. So grants under one
-//! quota send each other back, ends and grants don't.
+//! Creating a lease or token requires [admission](admit_lease) by every quota that covers its path.
+//! A transaction accumulates a [`Tally`] of what it creates and removes, and [`apply_tally`]
+//! converts that into counter updates once, at the end.
+//!
+//! Creations and removals use separate counters, and a grant does not add the removal counter to
+//! its read set. That counter only grows, so a stale value can reject too early but never exceed
+//! the quota. Grants under one quota therefore conflict with each other, but not with removals.
 
 use std::collections::BTreeMap;
 
@@ -20,87 +22,88 @@ use crate::{
     types::Path,
 };
 
-/// The path of root tokens that init and generate-root make: they don't count, since what is to
-/// mend a cluster must not be refused.
+/// The source path of root tokens from init and generate-root. They are exempt, so that a quota
+/// cannot prevent recovering a cluster.
 const NOT_COUNTED: &str = "auth/token/root";
 
-/// A quota has no room.
+/// A lease count quota is exhausted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the lease-count quota {name:?} is exhausted: at most {max} leases and tokens")]
+#[error("lease count quota {name:?} is exhausted: the limit is {max} leases and tokens")]
 pub struct Exceeded {
-    /// Its name.
+    /// The quota's name.
     pub name: String,
-    /// Most leases and tokens.
+    /// The maximum number of leases and tokens.
     pub max: u64,
 }
 
-/// Why counting failed.
+/// An error from checking or updating lease count quotas.
 #[derive(Debug, thiserror::Error)]
 pub enum CountError {
-    /// A quota has no room.
+    /// A quota is exhausted.
     #[error(transparent)]
     Exceeded(#[from] Exceeded),
-    /// The state can't be read.
+    /// Storage could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A value can't be sealed.
+    /// A counter could not be encrypted.
     #[error(transparent)]
     Seal(#[from] BarrierError),
 }
 
-/// What a transaction makes and removes, as quotas see it.
+/// The leases and tokens that a transaction creates and removes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     made: Vec<NameChain>,
-    /// By storage key: what is removed twice in one transaction ends once.
+    /// Keyed by storage key, so a record that is removed twice in one transaction counts once.
     gone: BTreeMap<Bytes, Gone>,
 }
 
-/// A record that is removed.
+/// A removed record's path and creation revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Gone {
     place: Place,
     created: u64,
 }
 
-/// Where it lies.
+/// The path under which a record is counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Place {
     Chain(NameChain),
-    /// Hashed when there is a quota.
+    /// A plaintext path, which is hashed only if a quota exists.
     Path(Path),
 }
 
 impl Tally {
-    /// A lease is removed that was granted at this revision.
+    /// Records the removal of a lease that was granted at revision `created`.
     pub(crate) fn lease_gone(&mut self, key: &NameChain, created: u64) {
         let place = Place::Chain(key.clone());
         self.gone
             .insert(key_of::<Leases>(key), Gone { place, created });
     }
 
-    /// Another system has let a credential go whose lease was granted at this revision: until then it counts.
+    /// Records that an external service revoked a credential whose lease was granted at revision
+    /// `created`. The credential counts against quotas until then.
     pub(crate) fn credential_gone(&mut self, key: &NameChain, created: u64) {
         let place = Place::Chain(key.clone());
         self.gone
             .insert(key_of::<Credentials>(key), Gone { place, created });
     }
 
-    /// A token is removed that was made at this revision, by a request to this path.
+    /// Records the removal of a token that `path` issued at revision `created`.
     fn token_gone(&mut self, hash: &TokenHash, path: Path, created: u64) {
         let place = Place::Path(path);
         self.gone
             .insert(key_of::<Tokens>(hash), Gone { place, created });
     }
 
-    /// Adds what comes behind it.
+    /// Merges the tally of a later part of the transaction.
     pub(crate) fn append(&mut self, other: Self) {
         self.made.extend(other.made);
         self.gone.extend(other.gone);
     }
 }
 
-/// The path by which a token counts; `None`: it doesn't.
+/// Returns the path under which a token with this source path counts, or `None` if it is exempt.
 pub(super) fn counted_path(path: &str) -> Option<Path> {
     if path == NOT_COUNTED {
         return None;
@@ -108,14 +111,14 @@ pub(super) fn counted_path(path: &str) -> Option<Path> {
     Path::parse(path).ok()
 }
 
-/// A token is removed that was made at this revision, by a request to this path.
+/// Records in `txn` the removal of a token that `path` issued at revision `created`.
 pub(crate) fn tally_token(txn: &mut Txn, hash: &TokenHash, path: &str, created: u64) {
     if let Some(path) = counted_path(path) {
         txn.tally.token_gone(hash, path, created);
     }
 }
 
-/// Admits a lease with this key, which is granted by the transaction.
+/// Checks the quotas for a new lease with this key, and adds it to the transaction's tally.
 pub(crate) fn admit_lease(
     view: &View<'_>,
     txn: &mut Txn,
@@ -129,7 +132,7 @@ pub(crate) fn admit_lease(
     Ok(())
 }
 
-/// Admits a token, which is made by the transaction on a request to this path.
+/// Checks the quotas for a new token with this source path, and adds it to the transaction's tally.
 pub(crate) fn admit_token(view: &View<'_>, txn: &mut Txn, path: &str) -> Result<(), CountError> {
     let Some(path) = counted_path(path) else {
         return Ok(());
@@ -163,7 +166,7 @@ fn admit(view: &View<'_>, row: &Row<LeaseQuotas>, place: &NameChain) -> Result<(
     Ok(())
 }
 
-/// How many there are, as far as they are counted.
+/// Returns a quota's current count. It is a lower bound until the initial scan finishes.
 pub(super) fn live(
     made: Option<&Row<LeaseQuotasMade>>,
     ended: Option<&Row<LeaseQuotasEnded>>,
@@ -173,11 +176,11 @@ pub(super) fn live(
     made.saturating_add(found).saturating_sub(ended)
 }
 
-/// Turns the tally of a transaction into changes of the counters. It must be done once, when all
-/// else is in the transaction, on the view that it was planned on.
+/// Converts the transaction's tally into counter updates. Call it exactly once, after all other
+/// writes, with the view that the transaction was planned on.
 ///
 /// # Errors
-/// The state can't be read, or a counter can't be sealed.
+/// Storage cannot be read, or a counter cannot be encrypted.
 pub fn settle(view: &View<'_>, txn: &mut Txn, random: &mut dyn Random) -> Result<(), CountError> {
     let tally = std::mem::take(&mut txn.tally);
     if tally.made.is_empty() && tally.gone.is_empty() {
@@ -212,7 +215,7 @@ pub fn settle(view: &View<'_>, txn: &mut Txn, random: &mut dyn Random) -> Result
     Ok(())
 }
 
-/// Counts what of this ends under a quota.
+/// Adds the removed records that `quota` covers to its removal counter.
 fn end(
     view: &View<'_>,
     txn: &mut Txn,
@@ -232,10 +235,11 @@ fn end(
     };
     let mut ended = 0;
     for (key, _, created) in covered {
-        // Who removed it meanwhile has counted it: this transaction is sent back then.
+        // If another transaction removes the record first, that one counts it and this one
+        // conflicts.
         view.note_key(key.clone());
-        // What is older than the quota counts once the search has come by. What it hasn't seen, it
-        // won't find any more.
+        // A record older than the quota was counted only if the initial scan has passed it.
+        // Otherwise the scan will no longer find it, so there is nothing to subtract.
         if *created > counter.create_revision || has_seen(&counter.value, key) {
             ended += 1;
         }
@@ -247,7 +251,8 @@ fn end(
     Ok(())
 }
 
-/// Whether the search of a quota has looked at this storage key. Credentials come after leases, tokens after both.
+/// Returns whether the quota's initial scan has passed `key`. It scans leases, then credentials,
+/// then tokens.
 fn has_seen(counter: &LeaseQuotaEndedRecord, key: &Bytes) -> bool {
     let place = match key {
         key if strip::<Tokens>(key).is_some() => (2, key),

@@ -1,4 +1,4 @@
-//! Why an operation on quotas was refused. No text here holds a path or a name.
+//! Errors from quota operations. Messages never contain a path or a name.
 
 use crate::{
     barrier::BarrierError,
@@ -6,21 +6,21 @@ use crate::{
     token::{ErrorKind, TokenError},
 };
 
-/// Why an operation on quotas failed.
+/// An error from a quota operation.
 #[derive(Debug, thiserror::Error)]
 pub enum QuotaError {
-    /// There is no quota of this name.
+    /// The quota does not exist.
     #[error("no such quota")]
     NotFound,
-    /// The request is wrong.
+    /// A request field is invalid.
     #[error("{field}: {problem}")]
     InvalidArgument {
-        /// The field.
+        /// The field's name.
         field: &'static str,
-        /// What is wrong with it.
+        /// Why the value is invalid.
         problem: String,
     },
-    /// The caller's token, or its right.
+    /// The caller's token is invalid or lacks permission, or storage failed.
     #[error(transparent)]
     Token(#[from] TokenError),
 }
@@ -33,7 +33,7 @@ impl QuotaError {
         }
     }
 
-    /// Its class.
+    /// Returns the error class.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NotFound => ErrorKind::NotFound,
@@ -42,7 +42,7 @@ impl QuotaError {
         }
     }
 
-    /// A stable code for programs.
+    /// Returns the stable, machine-readable error reason.
     pub fn reason(&self) -> &'static str {
         match self {
             Self::NotFound => "QUOTA_NOT_FOUND",

@@ -1,4 +1,4 @@
-//! Lease-count quotas: written, read, listed, removed.
+//! Writes, reads, lists and deletes lease count quotas.
 
 use super::{
     DeleteLeaseCount, ListLeaseCounts, QuotaError, QuotaPath, ReadLeaseCount, WriteLeaseCount,
@@ -15,21 +15,21 @@ use crate::{
     types::{Path, limits::LEASE_QUOTAS_MAX},
 };
 
-/// A quota as it is shown.
+/// A lease count quota and its current count.
 #[derive(Clone, Debug)]
 pub struct LeaseCount {
-    /// The quota.
+    /// The quota's settings.
     pub quota: LeaseQuotaRecord,
-    /// How many leases and tokens there are, as far as they are counted.
+    /// The number of leases and tokens. It is a lower bound until the initial scan finishes.
     pub count: u64,
 }
 
-/// A page of the quotas.
+/// A page of lease count quotas.
 #[derive(Clone, Debug)]
 pub struct LeaseCountPage {
-    /// The quotas, by name.
+    /// The quotas, sorted by name.
     pub quotas: Vec<LeaseCount>,
-    /// Where the next page begins: after this name; `None` after the last.
+    /// The name after which the next page starts, or `None` on the last page.
     pub next: Option<Path>,
 }
 
@@ -56,11 +56,11 @@ pub(super) fn store(
     Ok(())
 }
 
-/// Sets a quota, new or anew; says whether what is there has to be counted first. Another path
-/// makes it another quota; another maximum leaves its count as it is.
+/// Creates or updates a quota. The response is whether existing records still have to be counted.
+/// Changing the path restarts the count; changing only the maximum does not.
 ///
 /// # Errors
-/// A field that can't be, another quota on the same path, or too many of them.
+/// A field is invalid, another quota has the same path, or the limit on quotas is reached.
 pub fn write_lease_count(
     permit: &Permit<'_, WriteLeaseCount>,
     random: &mut dyn Random,
@@ -68,7 +68,7 @@ pub fn write_lease_count(
     let action = permit.action();
     check_name(&action.name)?;
     if action.max == 0 {
-        return Err(QuotaError::argument("max_leases", "at least 1"));
+        return Err(QuotaError::argument("max_leases", "must be at least 1"));
     }
     let path =
         QuotaPath::parse(&action.path).map_err(|problem| QuotaError::argument("path", problem))?;
@@ -81,10 +81,10 @@ pub fn write_lease_count(
         .iter()
         .filter(|quota| quota.name != action.name);
     if others.clone().any(|quota| quota.path.is_same(&path)) {
-        return Err(QuotaError::argument("path", "another quota has it"));
+        return Err(QuotaError::argument("path", "another lease count quota already has this path"));
     }
     if others.count() >= LEASE_QUOTAS_MAX {
-        let problem = format!("there are {LEASE_QUOTAS_MAX} lease-count quotas already");
+        let problem = format!("the limit of {LEASE_QUOTAS_MAX} lease count quotas has been reached");
         return Err(QuotaError::argument("name", problem));
     }
     let known = record
@@ -144,10 +144,10 @@ fn shown(view: &View<'_>, quota: LeaseQuotaRecord) -> Result<LeaseCount, QuotaEr
     Ok(LeaseCount { quota, count })
 }
 
-/// Shows a quota.
+/// Returns a quota and its count.
 ///
 /// # Errors
-/// There is none of this name.
+/// The quota does not exist.
 pub fn read_lease_count(permit: &Permit<'_, ReadLeaseCount>) -> Result<LeaseCount, QuotaError> {
     let view = permit.context().view;
     let found = load(view)?.value.quotas.into_iter();
@@ -155,10 +155,10 @@ pub fn read_lease_count(permit: &Permit<'_, ReadLeaseCount>) -> Result<LeaseCoun
     shown(view, found.next().ok_or(QuotaError::NotFound)?)
 }
 
-/// Lists the quotas by name, a page at a time: those after `after`, at most `limit`.
+/// Returns up to `limit` quotas whose names follow `after`.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn list_lease_counts(
     permit: &Permit<'_, ListLeaseCounts>,
     after: Option<&Path>,
@@ -173,10 +173,10 @@ pub fn list_lease_counts(
     })
 }
 
-/// Removes a quota. One that doesn't exist is gone already.
+/// Deletes a quota. Succeeds even if it does not exist.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Storage cannot be read, or the record cannot be encrypted.
 pub fn delete_lease_count(
     permit: &Permit<'_, DeleteLeaseCount>,
     random: &mut dyn Random,

@@ -1,10 +1,10 @@
-//! What a quota covers: a path and all below it, by whole segments.
+//! The path of a quota, which covers itself and everything below it by whole segments.
 
 use std::fmt;
 
 use crate::types::Path;
 
-/// A path as it was written for a quota, and what it means.
+/// A quota's path, both as written and normalized.
 #[derive(Clone, PartialEq, Eq)]
 pub struct QuotaPath {
     written: String,
@@ -12,19 +12,19 @@ pub struct QuotaPath {
 }
 
 impl QuotaPath {
-    /// Reads it: `a/b`, `a/b/` and `a/b/*` are the same, and so are nothing and `*`, which cover
-    /// everything.
+    /// Parses a quota path. `a/b`, `a/b/` and `a/b/*` are equivalent. The empty string and `*`
+    /// cover everything.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// Returns a message that describes why the path is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
         let bare = text.strip_suffix('*').unwrap_or(text);
         if bare.contains(['*', '+']) {
-            return Err("a * may stand for whole segments at the end alone".to_owned());
+            return Err("the only supported wildcard is a trailing /*".to_owned());
         }
-        // `ab*` would cover a part of a segment.
+        // `ab*` would match part of a segment.
         if bare.len() < text.len() && !bare.is_empty() && !bare.ends_with('/') {
-            return Err("covers whole segments: write a/* for all below a".to_owned());
+            return Err("a quota applies to whole path segments; write a/* to cover everything under a".to_owned());
         }
         let bare = bare.strip_suffix('/').unwrap_or(bare);
         let path = match bare {
@@ -37,22 +37,22 @@ impl QuotaPath {
         })
     }
 
-    /// As it was written.
+    /// Returns the path as written.
     pub fn as_str(&self) -> &str {
         &self.written
     }
 
-    /// Its segments; none: it covers everything.
+    /// Iterates over the segments. A global quota has none.
     pub fn segments(&self) -> impl Iterator<Item = &str> {
         self.path.iter().flat_map(Path::segments)
     }
 
-    /// Without a slash at its end; empty: it covers everything.
+    /// Returns the path without a trailing slash or wildcard. It is empty for a global quota.
     pub fn bare(&self) -> &str {
         self.path.as_ref().map_or("", Path::as_str)
     }
 
-    /// Whether it covers this path.
+    /// Returns whether the quota applies to `path`.
     pub fn covers(&self, path: &str) -> bool {
         let bare = self.bare();
         let Some(rest) = path.strip_prefix(bare) else {
@@ -61,7 +61,7 @@ impl QuotaPath {
         bare.is_empty() || rest.is_empty() || rest.starts_with('/')
     }
 
-    /// Whether both mean the same.
+    /// Returns whether both normalize to the same path.
     pub fn is_same(&self, other: &Self) -> bool {
         self.path == other.path
     }

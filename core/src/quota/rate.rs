@@ -1,37 +1,37 @@
-//! The decision on a request: which rate limit is the one for its path, and whether its client
-//! has something left. Time is milliseconds of a clock that never runs backwards; whose they are
-//! doesn't matter.
+//! Fixed-window rate limiting: finds the limit for a path and checks a client's usage against it.
+//! Times are milliseconds on any monotonic clock.
 
 use std::collections::BTreeMap;
 
 use super::QuotaPath;
 use crate::state::RateLimitsRecord;
 
-/// All rate limits, made ready.
+/// All rate limits, indexed for lookup.
 #[derive(Debug, Default)]
 pub struct RateRules {
-    /// By bare path.
+    /// Keyed by normalized path.
     rules: BTreeMap<String, Rule>,
     exempt: Vec<QuotaPath>,
-    /// Whether answers tell the limit.
+    /// Whether responses include rate limit headers.
     pub headers: bool,
 }
 
-/// A rate limit, made ready.
+/// The parameters of one rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// Its number: another one with each change.
+    /// An ID that changes whenever the limit is rewritten.
     pub id: u64,
-    /// Most requests in an interval.
+    /// The maximum number of requests per interval.
     pub rate: u32,
-    /// Length of an interval, milliseconds.
+    /// The length of an interval in milliseconds.
     pub interval_ms: u64,
-    /// How long who exceeds it is refused, milliseconds; `None`: until the interval ends.
+    /// How long to block a client that exceeds the limit, in milliseconds. `None` rejects it only
+    /// until the interval ends.
     pub block_ms: Option<u64>,
 }
 
 impl RateRules {
-    /// Makes them ready.
+    /// Builds the index from the stored record.
     pub fn new(record: &RateLimitsRecord) -> Self {
         let rules = record.limits.iter().map(|limit| {
             let rule = Rule {
@@ -49,8 +49,8 @@ impl RateRules {
         }
     }
 
-    /// The limit for a path: that with the longest path that covers it, alone. `None`: there is
-    /// none, or the path is exempt.
+    /// Returns the limit with the longest path that covers `path`. Only that limit applies. Returns
+    /// `None` if there is none or the path is exempt.
     pub fn rule(&self, path: &str) -> Option<&Rule> {
         if self.rules.is_empty() || self.exempt.iter().any(|exempt| exempt.covers(path)) {
             return None;
@@ -69,28 +69,28 @@ impl RateRules {
     }
 }
 
-/// What a client has used of a limit. A new one has used nothing.
+/// One client's usage of a rate limit. The default value is unused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Window {
-    /// Requests since the interval began.
+    /// The number of requests in the current interval.
     used: u32,
-    /// When the interval ends. A window is new until its first request.
+    /// The end of the current interval. The first request starts one.
     ends_ms: u64,
-    /// Until when its client is refused.
+    /// The time until which the client is blocked.
     blocked_until_ms: u64,
 }
 
-/// What becomes of a request.
+/// The result of checking a request against a rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is served, and so many are left.
+    /// The request is allowed. Holds the number of requests left in the interval.
     Served(u32),
-    /// It is refused; the next one in so many milliseconds, at least one, may be served.
+    /// The request is rejected. Holds the milliseconds until a retry may succeed, at least 1.
     Refused(u64),
 }
 
 impl Window {
-    /// Takes one request.
+    /// Checks one request against `rule` and counts it if it is allowed.
     pub fn take(&mut self, rule: &Rule, now_ms: u64) -> Verdict {
         if now_ms < self.blocked_until_ms {
             return Verdict::Refused(self.blocked_until_ms - now_ms);
@@ -114,7 +114,7 @@ impl Window {
         )
     }
 
-    /// Whether it says no more than a new one: it may be forgotten.
+    /// Returns whether the window is equivalent to a new one, and can therefore be discarded.
     pub fn is_over(&self, now_ms: u64) -> bool {
         now_ms >= self.ends_ms && now_ms >= self.blocked_until_ms
     }

@@ -1,4 +1,4 @@
-//! Rate limits and what holds for all of them: written, read, listed, removed.
+//! Writes, reads, lists and deletes rate limit quotas and their shared settings.
 
 use super::{
     DeleteRateLimit, ListRateLimits, QuotaError, QuotaPath, ReadQuotaConfig, ReadRateLimit,
@@ -16,15 +16,15 @@ use crate::{
     },
 };
 
-/// The interval when none is asked for.
+/// The default rate limit interval.
 const INTERVAL_SECONDS_DEFAULT: u64 = 1;
 
-/// A page of the rate limits.
+/// A page of rate limits.
 #[derive(Clone, Debug)]
 pub struct RateLimitPage {
-    /// The limits, by name.
+    /// The limits, sorted by name.
     pub limits: Vec<RateLimitRecord>,
-    /// Where the next page begins: after this name; `None` after the last.
+    /// The name after which the next page starts, or `None` on the last page.
     pub next: Option<Path>,
 }
 
@@ -51,29 +51,29 @@ fn store(
     Ok(Plan { txn, response: () })
 }
 
-/// A time of a limit, within its bound.
+/// Validates an interval or block duration.
 fn time(field: &'static str, asked: TtlRequest) -> Result<Option<Ttl>, QuotaError> {
     match asked.asked() {
         Some(ttl) if ttl.as_seconds() > RATE_INTERVAL_SECONDS_MAX => Err(QuotaError::argument(
             field,
-            format!("at most {RATE_INTERVAL_SECONDS_MAX} s"),
+            format!("must be at most {RATE_INTERVAL_SECONDS_MAX} seconds"),
         )),
         asked => Ok(asked),
     }
 }
 
-/// A quota's name is one segment.
+/// Checks that a quota's name is a single path segment.
 pub(super) fn check_name(name: &Path) -> Result<(), QuotaError> {
     match name.segments().count() {
         1 => Ok(()),
-        _ => Err(QuotaError::argument("name", "one segment, without a slash")),
+        _ => Err(QuotaError::argument("name", "must not contain a slash")),
     }
 }
 
-/// Sets a rate limit, new or anew.
+/// Creates or replaces a rate limit.
 ///
 /// # Errors
-/// A field that can't be, another limit on the same path, or too many of them.
+/// A field is invalid, another limit has the same path, or the maximum number of limits is reached.
 pub fn write_rate_limit(
     permit: &Permit<'_, WriteRateLimit>,
     random: &mut dyn Random,
@@ -81,7 +81,7 @@ pub fn write_rate_limit(
     let action = permit.action();
     check_name(&action.name)?;
     let rate = u32::try_from(action.rate).ok().filter(|rate| *rate > 0);
-    let rate = rate.ok_or_else(|| QuotaError::argument("rate", format!("1 to {}", u32::MAX)))?;
+    let rate = rate.ok_or_else(|| QuotaError::argument("rate", format!("must be between 1 and {}", u32::MAX)))?;
     let interval = match time("interval", action.interval)? {
         Some(interval) => interval,
         None => Ttl::from_seconds(INTERVAL_SECONDS_DEFAULT)
@@ -97,10 +97,10 @@ pub fn write_rate_limit(
         .iter()
         .filter(|limit| limit.name != action.name);
     if others.clone().any(|limit| limit.path.is_same(&path)) {
-        return Err(QuotaError::argument("path", "another rate limit has it"));
+        return Err(QuotaError::argument("path", "another rate limit already has this path"));
     }
     if others.count() >= RATE_LIMITS_MAX {
-        let problem = format!("there are {RATE_LIMITS_MAX} rate limits already");
+        let problem = format!("the maximum of {RATE_LIMITS_MAX} rate limits has been reached");
         return Err(QuotaError::argument("name", problem));
     }
     let limit = RateLimitRecord {
@@ -120,10 +120,10 @@ pub fn write_rate_limit(
     store(view, &row, random)
 }
 
-/// Shows a rate limit.
+/// Returns a rate limit.
 ///
 /// # Errors
-/// There is none of this name.
+/// The limit does not exist.
 pub fn read_rate_limit(permit: &Permit<'_, ReadRateLimit>) -> Result<RateLimitRecord, QuotaError> {
     let row = load(permit.context().view)?;
     let found = row.value.limits.into_iter();
@@ -131,10 +131,10 @@ pub fn read_rate_limit(permit: &Permit<'_, ReadRateLimit>) -> Result<RateLimitRe
     found.next().ok_or(QuotaError::NotFound)
 }
 
-/// Lists the rate limits by name, a page at a time: those after `after`, at most `limit`.
+/// Returns up to `limit` rate limits whose names follow `after`.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn list_rate_limits(
     permit: &Permit<'_, ListRateLimits>,
     after: Option<&Path>,
@@ -145,7 +145,7 @@ pub fn list_rate_limits(
     Ok(RateLimitPage { limits, next })
 }
 
-/// A page of what is sorted by name, and where the next one begins.
+/// Returns one page of a list that is sorted by name, and the cursor for the next page.
 pub(super) fn page<T>(
     all: Vec<T>,
     name: impl Fn(&T) -> &Path,
@@ -160,10 +160,10 @@ pub(super) fn page<T>(
     (rows, next)
 }
 
-/// Removes a rate limit. One that doesn't exist is gone already.
+/// Deletes a rate limit. Succeeds even if it does not exist.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Storage cannot be read, or the record cannot be encrypted.
 pub fn delete_rate_limit(
     permit: &Permit<'_, DeleteRateLimit>,
     random: &mut dyn Random,
@@ -182,10 +182,10 @@ pub fn delete_rate_limit(
     store(view, &row, random)
 }
 
-/// Sets what holds for all rate limits.
+/// Updates the settings shared by all rate limits.
 ///
 /// # Errors
-/// Too many paths.
+/// There are too many exempt paths.
 pub fn write_config(
     permit: &Permit<'_, WriteQuotaConfig>,
     random: &mut dyn Random,
@@ -195,7 +195,7 @@ pub fn write_config(
         .as_ref()
         .is_some_and(|paths| paths.len() > RATE_EXEMPT_PATHS_MAX)
     {
-        let problem = format!("at most {RATE_EXEMPT_PATHS_MAX} paths");
+        let problem = format!("must not contain more than {RATE_EXEMPT_PATHS_MAX} paths");
         return Err(QuotaError::argument("rate_limit_exempt_paths", problem));
     }
     let view = permit.context().view;
@@ -207,10 +207,10 @@ pub fn write_config(
     store(view, &row, random)
 }
 
-/// What holds for all rate limits: the paths that are exempt, and whether answers tell the limit.
+/// Returns the exempt paths, and whether responses include rate limit headers.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn read_config(
     permit: &Permit<'_, ReadQuotaConfig>,
 ) -> Result<(Vec<QuotaPath>, bool), QuotaError> {

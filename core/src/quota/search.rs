@@ -1,5 +1,5 @@
-//! The search for what was there before a lease-count quota, in bounded steps. What is made since
-//! counts itself, so that grants and the search don't send each other back.
+//! The initial scan of a new lease count quota, which counts existing records in bounded steps.
+//! Newer records are counted when they are created, so grants do not conflict with the scan.
 
 use bytes::Bytes;
 
@@ -18,10 +18,11 @@ use crate::{
     token::Plan,
 };
 
-/// One step, over `limit` records at most, for one of the quotas that are still counting; false: none is.
+/// Plans one step over at most `limit` records, for the first quota that is still counting. The
+/// response is false if no quota is.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Storage cannot be read, or a record cannot be encrypted.
 pub fn search(
     view: &View<'_>,
     limit: usize,
@@ -46,7 +47,8 @@ pub fn search(
         };
         txn.update::<LeaseQuotasEnded>(view.barrier(), &counter, random)?;
     } else {
-        // From its commit on the quota is exact: a grant that is under way is sent back.
+        // The quota is exact from this commit on. Grants in flight conflict with it and are planned
+        // again.
         row.value.quotas[at].counting = false;
         store(view, &mut txn, &row, random)?;
     }
@@ -66,14 +68,16 @@ fn leases(
     let (_, end) = range_of::<Leases>(quota.chain.as_bytes());
     let rows = view.peek::<Leases>((from, end), limit)?;
     for row in &rows {
-        // What is on a credential in another system counts as long as that.
+        // A lease on an external credential is counted through its credential row, which can
+        // outlive it.
         if row.create_revision <= counter.create_revision && row.value.credential.is_none() {
             counter.value.found += 1;
-            // It goes with the lease, and a renewal doesn't touch it.
+            // Conflict with the lease's removal but not its renewal: this index row changes only on
+            // removal.
             view.note::<LeasesByToken>(&(row.value.token, row.key.clone()));
         }
     }
-    // A page may be shorter than asked for where payloads are large: only an empty one is the end.
+    // Large payloads can make a page shorter than `limit`, so only an empty page marks the end.
     Ok(match rows.last() {
         Some(last) => Search::Leases(successor(&key_of::<Leases>(&last.key))),
         None => Search::Credentials(range_of::<Credentials>(quota.chain.as_bytes()).0),
@@ -120,7 +124,7 @@ fn tokens(
         });
         if covered && row.create_revision <= counter.create_revision {
             counter.value.found += 1;
-            // As above.
+            // Conflict with the token's removal but not its renewal, as for leases.
             if let Some(accessor) = &row.value.accessor {
                 view.note::<Accessors>(&barrier.accessor_hash(accessor));
             }
@@ -132,7 +136,7 @@ fn tokens(
     })
 }
 
-/// Tokens lie under `auth` alone.
+/// Returns whether a quota can cover tokens, whose source paths are all under `auth`.
 fn may_cover_tokens(view: &View<'_>, chain: &NameChain) -> bool {
     let auth = view.barrier().name_chain(["auth"].into_iter());
     chain.is_empty() || chain.starts_with(&auth)

@@ -1,5 +1,5 @@
-//! Rate limits against a naive model, and lease-count quotas under a random walk: after every step
-//! each counter is what a look at all records gives.
+//! Quota tests. Rate limits are compared with a naive model. Lease count quotas run a random
+//! sequence of operations, and each counter must match a full scan after every step.
 
 mod count;
 mod rate;

@@ -1,4 +1,4 @@
-//! The shares of a rekey, encrypted to their holders' PGP keys, which the cluster was told to keep.
+//! The optional backup of a rekey's shares, each encrypted to its holder's PGP key.
 
 use super::SealError;
 use crate::{
@@ -6,10 +6,10 @@ use crate::{
     token::{Administer, Permit, Shares},
 };
 
-/// The shares that were kept.
+/// Returns the backed-up shares of the given kind.
 ///
 /// # Errors
-/// There are none, or the state can't be read.
+/// There is no backup, or storage cannot be read.
 pub fn shares_backup(
     permit: &Permit<'_, Administer>,
     of: Shares,
@@ -18,10 +18,10 @@ pub fn shares_backup(
     Ok(row.ok_or(SealError::NoBackup)?.value)
 }
 
-/// Deletes them; there need not be any.
+/// Deletes the backed-up shares. Succeeds even if there are none.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn delete_shares_backup(permit: &Permit<'_, Administer>, of: Shares) -> Result<Txn, SealError> {
     let mut txn = Txn::default();
     let found = permit.context().view.mod_revision::<SharesBackups>(&of)?;

@@ -1,38 +1,38 @@
-//! Why keys could not be changed. It never tells which share was wrong.
+//! Errors from key operations. They never reveal which share was wrong.
 
 use crate::{
     barrier::{BarrierError, KeyringError},
     state::ReadError,
 };
 
-/// Why keys could not be changed or followed.
+/// An error from changing keys or following a key change.
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
-    /// The shares don't give the key that guards the cluster.
-    #[error("the shares do not give the key; at least one of them is wrong. Give them all again")]
+    /// The shares do not reconstruct the root key or recovery key.
+    #[error("failed to reconstruct the key: at least one share is wrong; submit all shares again")]
     WrongShares,
-    /// The shares were changed since the quorum was proven.
-    #[error("the shares were changed meanwhile: begin again")]
+    /// The shares were replaced after the quorum was verified.
+    #[error("the shares changed while the operation was in progress; start again")]
     Stale,
-    /// There are no such shares in this cluster.
+    /// The cluster has no shares of this kind.
     #[error("{0}")]
     NoSuchShares(&'static str),
-    /// No encrypted shares are kept.
-    #[error("no encrypted shares are kept")]
+    /// There is no backup of the shares.
+    #[error("no backup of the encrypted shares exists")]
     NoBackup,
-    /// A rotation can't be configured like this.
+    /// The automatic rotation settings are invalid.
     #[error("{0}")]
     Rotation(&'static str),
-    /// A record that must be there is missing.
-    #[error("the record {0} is missing")]
+    /// A required record is missing.
+    #[error("required record {0} is missing")]
     Missing(&'static str),
-    /// The state can't be read.
+    /// Storage could not be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A value can't be sealed or opened.
+    /// A value could not be encrypted or decrypted.
     #[error(transparent)]
     Barrier(#[from] BarrierError),
-    /// The keyring can't be opened by the root key.
+    /// The keyring could not be decrypted with the root key.
     #[error(transparent)]
     Keyring(#[from] KeyringError),
 }

@@ -1,5 +1,5 @@
-//! How a node that is unsealed follows: from the barrier keys that it has to the root key and
-//! the keyring of a state. It never asks for shares.
+//! Lets an unsealed node follow a key change. It uses the barrier keys that it already has to
+//! recover the new root key and keyring, without shares.
 
 use super::SealError;
 use crate::{
@@ -7,18 +7,18 @@ use crate::{
     state::{Keyrings, RootKeys, RootKeysBefore, Store, Table, key_of, read_plain},
 };
 
-/// The keys of a state.
+/// The root key and keyring of a stored state.
 pub struct Followed {
     /// The root key.
     pub root: RootKey,
-    /// The keyring that it seals.
+    /// The keyring that the root key encrypts.
     pub keyring: Keyring,
 }
 
-/// The keys of the state in `store`, for a node that has the keys in `barrier`.
+/// Recovers the current keys in `store` using the older keys in `barrier`.
 ///
 /// # Errors
-/// The node is too far behind, or the state is another cluster's.
+/// The node has missed too many rotations, or the state belongs to another cluster.
 pub fn follow(store: &dyn Store, barrier: &Barrier) -> Result<Followed, SealError> {
     let root = root_key(store, barrier)?;
     let sealed = read_plain::<Keyrings>(store, &())?.ok_or(SealError::Missing(Keyrings::NAME))?;
@@ -31,7 +31,7 @@ fn root_key(store: &dyn Store, barrier: &Barrier) -> Result<RootKey, SealError> 
     let sealed = store.get(&key).map_err(crate::state::ReadError::from)?;
     let sealed = sealed.ok_or(SealError::Missing(RootKeys::NAME))?;
     let opened = match barrier.open(&key, &sealed.value) {
-        // A term that this node has missed: there is a copy under the last one that it has.
+        // The node missed a rotation. Use the copy that is encrypted with its newest key.
         Err(BarrierError::UnknownTerm(_)) => {
             let term = barrier.term();
             let copy = read_plain::<RootKeysBefore>(store, &term)?;

@@ -1,8 +1,8 @@
-//! The keys as a cluster changes them: a new barrier key, a new root key with new shares, and
-//! how an unsealed node follows. Pure: nothing here commits, or keeps an attempt.
+//! Key changes: rotating the barrier key, rekeying the root key, and how an unsealed node follows
+//! them. These functions only plan transactions; the server commits them and tracks rekey attempts.
 //!
-//! **Invariant:** whoever holds the barrier keys up to any term of late can find the root key
-//! of today, and by it the keyring; nobody can without one of the two.
+//! **Invariant:** a node that holds the barrier key of any recent term can recover the current root
+//! key, and with it the keyring. Nothing can be decrypted without such a key or the root key.
 
 mod backup;
 mod error;

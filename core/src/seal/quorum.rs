@@ -1,5 +1,5 @@
-//! The proof that a quorum of key holders stands behind something. It tells right from wrong
-//! and nothing more.
+//! Verifies that a quorum of key holders approved an operation. The result is only success or
+//! failure.
 
 use super::SealError;
 use crate::{
@@ -10,17 +10,18 @@ use crate::{
     state::{RecoveryKeys, RootKeys, SealConfigs, Table, View},
 };
 
-/// The quorum was proven, against the shares of one revision. Only [`Quorum::prove`] makes one.
+/// Proof that a quorum of the shares at one revision was presented. Only [`ShareQuorum::verify`]
+/// creates one.
 #[derive(Clone, Copy, Debug)]
 pub struct Quorum {
     shares_revision: u64,
 }
 
 impl Quorum {
-    /// Whether these shares give the key that guards the cluster.
+    /// Checks that `shares` reconstruct the key from [`shared_key`].
     ///
     /// # Errors
-    /// They don't, or the state can't be read.
+    /// The shares are wrong, or storage cannot be read.
     pub fn prove(view: &View<'_>, shares: &[Share]) -> Result<Self, SealError> {
         let shares_revision = shares_revision(view)?;
         let expected = guarding_key(view)?;
@@ -33,7 +34,7 @@ impl Quorum {
         }
     }
 
-    /// Whether the shares that proved it are still the cluster's.
+    /// Checks that the shares have not been replaced since this quorum was verified.
     pub(super) fn check(&self, view: &View<'_>) -> Result<(), SealError> {
         if shares_revision(view)? == self.shares_revision {
             Ok(())
@@ -48,11 +49,11 @@ fn shares_revision(view: &View<'_>) -> Result<u64, SealError> {
     revision.ok_or(SealError::Missing(SealConfigs::NAME))
 }
 
-/// The key that the shares of this cluster give: the recovery key where there is one, else the
-/// root key.
+/// Returns the key that the cluster's shares reconstruct: the recovery key if there is one,
+/// otherwise the root key.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn guarding_key(view: &View<'_>) -> Result<RootKey, SealError> {
     if let Some(recovery) = view.get::<RecoveryKeys>(&())? {
         return Ok(recovery.value);

@@ -1,5 +1,6 @@
-//! New shares: of a new root key, or of a new recovery key where a provider keeps the root key; and a
-//! new root key for such a provider to keep. From the commit on the old ones give nothing.
+//! Rekeying replaces the root key and its shares. With auto-unseal, it replaces either the recovery
+//! key and its shares, or the root key that the seal provider protects. The old shares are useless
+//! once it commits.
 
 use super::{
     Quorum, SealError,
@@ -20,29 +21,29 @@ use crate::{
     types::UnixMillis,
 };
 
-/// A key that was made and isn't in force yet.
+/// A newly generated key that is not yet in effect.
 pub struct Candidate {
     of: Shares,
     key: RootKey,
     guard: Guard,
-    /// By which its shares are told from anything else.
+    /// Digests for recognizing the key's shares.
     digests: Option<ShareDigests>,
     kept: Option<SharesBackup>,
 }
 
-/// What gives the key.
+/// How the key is protected.
 enum Guard {
-    /// So many shares, of which so many are needed.
+    /// The share count and threshold.
     Shares(u8, u8),
-    /// The provider that sealed it.
+    /// The key as encrypted by the seal provider.
     Provider(StoredRootKey),
 }
 
 impl Candidate {
-    /// A new key, with its shares.
+    /// Generates a key and splits it into shares.
     ///
     /// # Errors
-    /// It can't be split that way.
+    /// The share count or threshold is invalid.
     pub fn generate(
         of: Shares,
         shares: u8,
@@ -61,7 +62,7 @@ impl Candidate {
         Ok((candidate, split))
     }
 
-    /// A root key that a provider has sealed: it has no shares.
+    /// Creates a candidate from a root key that the seal provider encrypted. It has no shares.
     pub fn of_provider(key: RootKey, stored: StoredRootKey) -> Self {
         Self {
             of: Shares::Root,
@@ -72,12 +73,12 @@ impl Candidate {
         }
     }
 
-    /// Its shares, encrypted, are to be kept once they are in force.
+    /// Attaches PGP-encrypted shares, to be stored as a backup when the key takes effect.
     pub fn keep(&mut self, backup: SharesBackup) {
         self.kept = Some(backup);
     }
 
-    /// How many shares it has, and how many of them give it.
+    /// Returns the share count and threshold, or zeros if a seal provider protects the key.
     pub fn split(&self) -> (u8, u8) {
         match self.guard {
             Guard::Shares(shares, threshold) => (shares, threshold),
@@ -85,21 +86,21 @@ impl Candidate {
         }
     }
 
-    /// Whether this is one of its shares.
+    /// Returns whether `share` is one of this key's shares.
     pub fn has_share(&self, share: &Share) -> bool {
         self.digests
             .as_ref()
             .is_some_and(|digests| digests.has(share))
     }
 
-    /// Whether these shares give it.
+    /// Returns whether `shares` reconstruct this key.
     pub fn is_given_by(&self, shares: &[Share]) -> bool {
         let combined = shamir::combine(shares).ok();
         let key = combined.and_then(|key| RootKey::from_slice(key.expose()));
         key.is_some_and(|key| key == self.key)
     }
 
-    /// Whether a keyring is sealed by it: then it is in force.
+    /// Returns whether this is the cluster's current root or recovery key.
     pub fn is_in_force(&self, view: &View<'_>) -> Result<bool, SealError> {
         let key = match self.of {
             Shares::Root => view.get::<RootKeys>(&())?.map(|row| row.value),
@@ -109,26 +110,26 @@ impl Candidate {
     }
 }
 
-/// Whether this key of the cluster has shares; if not, a provider keeps it.
+/// Returns whether the given key is split into shares, rather than protected by a seal provider.
 ///
 /// # Errors
-/// There is no such key, or the state can't be read.
+/// The cluster has no such key, or storage cannot be read.
 pub fn has_shares(view: &View<'_>, of: Shares) -> Result<bool, SealError> {
     let has_provider = view.mod_revision::<StoredRootKeys>(&())?.is_some();
     match (of, has_provider) {
         (Shares::Root, true) => Ok(false),
         (Shares::Recovery, false) => Err(SealError::NoSuchShares(
-            "this cluster has no recovery shares: no provider opens it",
+            "this cluster has no recovery shares because it does not use auto-unseal",
         )),
         _ => Ok(true),
     }
 }
 
-/// Puts the candidate in force.
+/// Plans the transaction that makes `candidate` the current key.
 ///
 /// # Errors
-/// The shares were changed since the quorum was proven, there are none of this kind, or the
-/// state can't be read.
+/// The shares changed since the quorum was verified, the cluster has no shares of this kind, or
+/// storage cannot be read.
 pub fn rekey(
     view: &View<'_>,
     quorum: &Quorum,
@@ -148,7 +149,7 @@ pub fn rekey(
             };
             txn.insert_plain::<SealConfigs>(&(), &config)?;
         }
-        // The shares in force are those of the recovery key, which stays.
+        // The current shares belong to the recovery key, which does not change.
         Guard::Provider(stored) if !has_shares => {
             txn.insert_plain::<StoredRootKeys>(&(), stored)?;
         }

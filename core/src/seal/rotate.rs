@@ -1,5 +1,4 @@
-//! A new barrier key: it seals all that is written from then on; what was sealed before stays
-//! readable.
+//! Barrier key rotation. The new key encrypts all later writes, and existing data stays readable.
 
 use super::{SealError, rotation::operations};
 use crate::{
@@ -10,14 +9,14 @@ use crate::{
     types::{UnixMillis, limits::TERMS_FOLLOWED},
 };
 
-/// The barrier key that seals.
+/// The status of the current barrier key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyStatus {
-    /// Its term; the first one is 1.
+    /// The key's term, starting at 1.
     pub term: u32,
-    /// When it was made.
+    /// The key's creation time.
     pub created: UnixMillis,
-    /// Transactions that were carried out since.
+    /// The number of transactions committed since the key was created.
     pub operations: u64,
 }
 
@@ -30,10 +29,10 @@ pub(super) fn open_keyring(view: &View<'_>) -> Result<(RootKey, Keyring), SealEr
     Ok((root, keyring))
 }
 
-/// Which barrier key seals.
+/// Returns the status of the current barrier key.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn key_status(permit: &Permit<'_, Administer>) -> Result<KeyStatus, SealError> {
     let view = permit.context().view;
     let (_, keyring) = open_keyring(view)?;
@@ -44,10 +43,10 @@ pub fn key_status(permit: &Permit<'_, Administer>) -> Result<KeyStatus, SealErro
     })
 }
 
-/// Adds a barrier key.
+/// Plans a transaction that adds a new barrier key.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn rotate(permit: &Permit<'_, Administer>, random: &mut dyn Random) -> Result<Txn, SealError> {
     let context = permit.context();
     add_key(context.view, context.now, random)
@@ -64,7 +63,8 @@ pub(super) fn add_key(
     let mut txn = Txn::default();
     txn.insert_plain::<Keyrings>(&(), &after.seal(&root, random)?.into())?;
     txn.insert::<RootKeys>(&barrier, &(), &root, random)?;
-    // Who has the keys up to this term finds the root key by it.
+    // Keep a copy under the previous term, so that nodes with the old keyring can recover the root
+    // key.
     let term = before.term();
     let key = key_of::<RootKeysBefore>(&term);
     let copy = view
@@ -77,7 +77,8 @@ pub(super) fn add_key(
     Ok(txn)
 }
 
-/// The copies of the root key that must be written anew when it changes.
+/// Returns the terms that have a copy of the root key. Each copy must be rewritten when the root
+/// key changes.
 pub(super) fn copies(view: &View<'_>) -> Result<Vec<u32>, SealError> {
     let range = range_of::<RootKeysBefore>(&[]);
     let most = TERMS_FOLLOWED as usize + 1;

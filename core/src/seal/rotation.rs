@@ -1,9 +1,8 @@
-//! Barrier keys that are added by themselves: after so many operations with one, or when it is so
-//! old. What may be asked to be changed about that, and when one is due.
+//! Automatic barrier key rotation, by age or by number of operations, and its settings.
 //!
-//! An operation is a transaction that was carried out: it seals a few values. They are counted by the
-//! revisions since the key was made, so that nothing is written to count them. A restore skips revisions:
-//! from there they are counted anew, so that it adds no key by itself.
+//! An operation is a committed transaction, which encrypts a few values. Operations are counted as
+//! revisions since the key was created, so counting needs no writes. A restore skips revisions, so
+//! the count restarts there; otherwise a restore would trigger a rotation.
 
 use super::{
     SealError,
@@ -21,13 +20,13 @@ use crate::{
     },
 };
 
-/// Change when keys are rotated by themselves; `None`: as before.
+/// Update the automatic rotation settings. `None` keeps the current value.
 pub struct WriteRotationConfig {
-    /// Whether they are.
+    /// Whether automatic rotation is enabled.
     pub enabled: Option<bool>,
-    /// After so many operations.
+    /// The number of operations after which to rotate.
     pub max_operations: Option<u64>,
-    /// When a key is so old; zero: its age doesn't matter.
+    /// The key age at which to rotate. Zero disables rotation by age.
     pub interval: Option<Ttl>,
 }
 
@@ -41,19 +40,19 @@ fn config(view: &View<'_>) -> Result<Option<Row<RotationConfigs>>, SealError> {
     Ok(view.get::<RotationConfigs>(&())?)
 }
 
-/// When keys are rotated by themselves.
+/// Returns the automatic rotation settings.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn rotation_config(permit: &Permit<'_, Administer>) -> Result<RotationConfig, SealError> {
     let row = config(permit.context().view)?;
     Ok(row.map_or_else(RotationConfig::default, |row| row.value))
 }
 
-/// Changes that.
+/// Updates the automatic rotation settings.
 ///
 /// # Errors
-/// Out of bounds, or the state can't be read.
+/// A value is out of range, or storage cannot be read.
 pub fn write_rotation_config(
     permit: &Permit<'_, WriteRotationConfig>,
     random: &mut dyn Random,
@@ -75,14 +74,14 @@ pub(super) fn write_config(
     }
     if let Some(operations) = change.max_operations {
         if !(ROTATION_OPERATIONS_MIN..=ROTATION_OPERATIONS_MAX).contains(&operations) {
-            return Err(SealError::Rotation("max_operations: out of its bounds"));
+            return Err(SealError::Rotation("max_operations: must be between 1000000 and 3865470566"));
         }
         wanted.max_operations = operations;
     }
     if let Some(interval) = change.interval {
         let is_short = interval.as_seconds() < ROTATION_INTERVAL_SECONDS_MIN;
         if is_short && !interval.is_zero() {
-            return Err(SealError::Rotation("interval: at least 24 hours, or none"));
+            return Err(SealError::Rotation("interval: must be at least 24 hours, or 0 to disable rotation by age"));
         }
         wanted.interval = (!interval.is_zero()).then_some(interval);
     }
@@ -100,17 +99,18 @@ pub(super) fn write_config(
     Ok(txn)
 }
 
-/// Operations with the newest key of this keyring, or since the state was restored, if that is later.
+/// Returns the number of operations since the newest key was created or the state was restored,
+/// whichever is later.
 pub(super) fn operations(view: &View<'_>, keyring: &Keyring) -> Result<u64, SealError> {
     let restored = view.mod_revision::<RestoreMarks>(&())?.unwrap_or(0);
     let since = keyring.term_since().max(restored);
     Ok(view.revision().saturating_sub(since))
 }
 
-/// Adds a barrier key if one is due; `None` if not.
+/// Plans a rotation if one is due, and otherwise returns `None`.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if storage cannot be read.
 pub fn rotate_when_due(
     view: &View<'_>,
     now: UnixMillis,

@@ -1,5 +1,5 @@
-//! The root key under a key of 32 bytes that lies beside a node: the cipher of the provider
-//! `static`. It never sees where that key comes from.
+//! The cipher of the `static` seal provider, which encrypts the root key with a 32-byte key that is
+//! available to the node. The caller supplies that key.
 
 use zeroize::Zeroizing;
 
@@ -14,15 +14,15 @@ use crate::{
 
 const CONTEXT: &[u8] = b"tenure stored root key v1";
 
-/// The key does not open it.
+/// The static seal key failed to encrypt or decrypt the root key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the key does not open the stored root key")]
+#[error("failed to decrypt the stored root key with this key")]
 pub struct StoredError;
 
-/// Seals a root key: nonce, ciphertext and tag.
+/// Encrypts a root key as nonce, ciphertext and tag.
 ///
 /// # Errors
-/// The cipher refuses the key.
+/// The cipher rejects the key.
 pub fn seal_stored(
     key: &Secret<[u8; KEY_BYTES]>,
     root: &RootKey,
@@ -36,10 +36,10 @@ pub fn seal_stored(
     Ok(out)
 }
 
-/// Opens it again.
+/// Decrypts a root key from [`seal_stored`].
 ///
 /// # Errors
-/// Another key sealed it, or it was changed.
+/// The key is wrong, or the ciphertext was modified.
 pub fn open_stored(key: &Secret<[u8; KEY_BYTES]>, sealed: &[u8]) -> Result<RootKey, StoredError> {
     let (nonce, ciphertext) = sealed
         .split_first_chunk::<NONCE_BYTES>()

@@ -1,5 +1,5 @@
-//! The keys through rotations and rekeys in any order: who holds keys of before follows, old data
-//! stays readable, old shares give nothing.
+//! Tests of rotations and rekeys in any order: nodes with older keys can follow, old data stays
+//! readable, and old shares are rejected.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -25,7 +25,7 @@ use crate::{
     },
 };
 
-/// A cluster's state, and its active node.
+/// A cluster's state, with the active node's barrier.
 struct TestCluster {
     store: MemoryStore,
     active: Barrier,
@@ -70,7 +70,7 @@ impl TestCluster {
         self.active = self.follower(&self.active).unwrap();
     }
 
-    /// The keys of a node that had `barrier`.
+    /// Returns the barrier that a node holding `barrier` has after following the current state.
     fn follower(&self, barrier: &Barrier) -> Result<Barrier, SealError> {
         let followed = follow(&self.store, barrier)?;
         Ok(Barrier::new(&followed.keyring)?)
@@ -114,7 +114,7 @@ impl TestCluster {
         self.commit(txn);
     }
 
-    /// Everything that was ever written opens.
+    /// Asserts that `barrier` can decrypt everything written so far.
     fn reads_all(&self, barrier: &Barrier) {
         let view = View::new(&self.store, barrier);
         for name in &self.written {
@@ -127,10 +127,11 @@ impl TestCluster {
 proptest! {
     #![proptest_config(cases(48))]
 
-    /// Nodes that follow now and then, and one that wakes up at the end.
+    /// Nodes follow the key changes at random points, and once more at the end.
     ///
-    /// Planted bugs: a rekey that leaves the copies under older terms as they were (a node that was
-    /// away is locked out); a rotation that seals the root key under the new term alone. Caught.
+    /// Guards against a rekey that leaves stale root key copies under older terms, and against a
+    /// rotation that stores the root key only under the new term. Either would lock out a lagging
+    /// node.
     #[test]
     fn who_was_away_follows(
         seed: u64,
@@ -162,7 +163,7 @@ proptest! {
             prop_assert_eq!(node.term(), world.active.term());
             world.reads_all(&node);
         }
-        // The shares in force open the keyring from scratch, the old ones give nothing.
+        // The current shares decrypt the keyring from scratch, and the old ones are rejected.
         let threshold = usize::from(world.threshold);
         let combined = shamir::combine(&world.shares[..threshold]).unwrap();
         let root = RootKey::from_slice(combined.expose()).unwrap();
@@ -222,7 +223,7 @@ fn another_cluster_is_not_followed() {
     assert!(world.follower(&other.active).is_err());
 }
 
-/// A quorum that was proven before the shares were changed doesn't count any more.
+/// A quorum that was verified before a rekey is no longer valid.
 #[test]
 fn a_proof_ends_with_the_shares_that_gave_it() {
     let mut world = TestCluster::new(5);
@@ -235,8 +236,7 @@ fn a_proof_ends_with_the_shares_that_gave_it() {
     assert!(matches!(refused, Err(SealError::Stale)));
 }
 
-/// Where a provider keeps the root key, the recovery shares prove the quorum and are made anew;
-/// the keyring isn't touched.
+/// With auto-unseal, recovery shares prove the quorum. Rekeying them leaves the keyring unchanged.
 #[test]
 fn recovery_shares_guard_what_a_provider_opens() {
     let mut world = TestCluster::new(6);
@@ -278,10 +278,10 @@ fn recovery_shares_guard_what_a_provider_opens() {
     ));
 }
 
-/// A provider's cluster gets another root key: who follows has it, the provider's record is the new
-/// one, and the recovery shares are those of before.
+/// Replacing the root key under auto-unseal updates the provider's record, lets lagging nodes
+/// follow, and keeps the recovery shares.
 ///
-/// Planted bug: the provider's record stays as it was. Caught.
+/// Guards against leaving the provider's record unchanged.
 #[test]
 fn a_provider_keeps_a_new_root_key() {
     let mut world = TestCluster::new(8);
@@ -317,7 +317,7 @@ fn a_provider_keeps_a_new_root_key() {
     let config = read_plain::<SealConfigs>(&world.store, &()).unwrap();
     assert_eq!(config, before);
     assert!(world.prove(&shares[1..]).is_ok());
-    // Where shares give the root key, no provider's is put in force.
+    // A cluster that uses unseal shares rejects a provider-protected candidate.
     let plain = TestCluster::new(9);
     let quorum = plain.prove(&plain.shares[..3]).unwrap();
     let view = View::new(&plain.store, &plain.active);
@@ -325,11 +325,10 @@ fn a_provider_keeps_a_new_root_key() {
     assert!(matches!(refused, Err(SealError::Stale)));
 }
 
-/// A key is due by its age or by what was done with it, unless that is switched off; a rekey doesn't
-/// make it young.
+/// Rotation is due by age or by operation count, unless it is disabled. A rekey resets neither.
 ///
-/// Planted bugs: the age counted from the epoch; what was done before the key was made counted, too;
-/// `enabled` overlooked. Caught.
+/// Guards against measuring age from the epoch, counting operations from before the key was
+/// created, and ignoring `enabled`.
 #[test]
 fn a_barrier_key_is_due() {
     let mut world = TestCluster::new(10);
@@ -381,7 +380,7 @@ fn a_barrier_key_is_due() {
         change(None, Some(ROTATION_OPERATIONS_MIN), None),
     )
     .unwrap();
-    // What was done before the key was made isn't counted.
+    // Operations from before the key was created do not count.
     let fewer = ROTATION_OPERATIONS_MIN - 1;
     world.store.skip_revisions(fewer);
     assert!(is_due(&world, at(1)));
@@ -392,7 +391,7 @@ fn a_barrier_key_is_due() {
     assert!(is_due(&world, at(1)));
     world.rotate();
     assert!(!is_due(&world, at(1)));
-    // A restore skips revisions; from there on they count.
+    // A restore skips revisions, so the count restarts there.
     world.store.skip_revisions(ROTATION_OPERATIONS_MAX);
     let mut restored = Txn::default();
     restored.insert_plain::<RestoreMarks>(&(), &()).unwrap();

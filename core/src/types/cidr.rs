@@ -1,4 +1,4 @@
-//! Networks that a token may be used from. An address that isn't known lies in none of them.
+//! The CIDR blocks that a token may be used from. An unknown client address matches no block.
 
 use std::{fmt, net::IpAddr};
 
@@ -6,27 +6,27 @@ use ipnet::{IpNet, Ipv4Net};
 
 use super::limits::{BOUND_CIDRS_MAX, CIDR_TEXT_BYTES_MAX};
 
-/// Bits of an IPv6 address before the IPv4 address that is mapped into it.
+/// The prefix length of IPv4-mapped IPv6 addresses (`::ffff:0:0/96`).
 const MAPPED_BITS: u8 = 96;
 
-/// Networks in canonical form: without host bits, IPv4 that is mapped into IPv6 as IPv4, sorted,
-/// each once. None: no bound.
+/// A sorted, deduplicated list of CIDR blocks. Host bits are cleared, and IPv4-mapped blocks are
+/// stored as IPv4. An empty list means no restriction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cidrs(Vec<IpNet>);
 
-/// Why a text can't be a network.
+/// An error from parsing CIDR blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CidrError {
-    /// Neither a network nor an address.
-    #[error("not a network: use an address, or one with a prefix length, such as 10.0.0.0/8")]
+    /// The string is neither a CIDR block nor an IP address.
+    #[error("invalid CIDR block; use an IP address with an optional prefix length, such as 10.0.0.0/8")]
     Malformed,
-    /// Over the bound.
-    #[error("at most {BOUND_CIDRS_MAX} networks")]
+    /// There are too many blocks.
+    #[error("must not contain more than {BOUND_CIDRS_MAX} CIDR blocks")]
     TooMany,
 }
 
 impl Cidrs {
-    /// Reads networks; an address alone is the network that holds nothing else.
+    /// Parses CIDR blocks. A bare IP address is a block that contains only that address.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, CidrError> {
         let mut nets = Vec::new();
         for text in texts {
@@ -40,12 +40,12 @@ impl Cidrs {
         Ok(Self(nets))
     }
 
-    /// Whether there is no bound.
+    /// Returns whether there is no restriction.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether who calls from `address` is within the bound.
+    /// Returns whether a client at `address` is allowed.
     pub fn admit(&self, address: Option<IpAddr>) -> bool {
         if self.is_empty() {
             return true;
@@ -56,13 +56,13 @@ impl Cidrs {
         self.0.iter().any(|net| net.contains(&address))
     }
 
-    /// Whether everything that `other` admits lies within this bound.
+    /// Returns whether this list allows every address that `other` allows.
     pub fn cover(&self, other: &Self) -> bool {
         let covered = |inner: &IpNet| self.0.iter().any(|net| net.contains(inner));
         self.is_empty() || (!other.is_empty() && other.0.iter().all(covered))
     }
 
-    /// The networks as texts.
+    /// Iterates over the blocks as strings.
     pub fn texts(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(ToString::to_string)
     }
@@ -82,7 +82,7 @@ fn network(text: &str) -> Option<IpNet> {
         Ok(net) => net,
         Err(_) => text.parse::<IpAddr>().ok()?.into(),
     };
-    // An address is compared in its canonical form, and so must be what it is compared with.
+    // Client addresses are canonicalized before matching, so blocks must be too.
     let mapped = match net {
         IpNet::V6(v6) if v6.prefix_len() >= MAPPED_BITS => {
             let bits = v6.prefix_len() - MAPPED_BITS;
@@ -106,7 +106,7 @@ mod tests {
         cidrs(texts).admit(Some(address.parse().unwrap()))
     }
 
-    /// Planted bug: the peer's address isn't made canonical. Caught.
+    /// Guards against not canonicalizing the client's address.
     #[test]
     fn a_bound_admits_what_lies_in_it_alone() {
         for (net, address, wanted) in [
@@ -120,13 +120,13 @@ mod tests {
             ("::/0", "2001:db8::1", true),
             ("2001:db8::/32", "2001:db8:ffff::1", true),
             ("2001:db8::/32", "2001:db9::1", false),
-            // A socket for both families shows an IPv4 peer as one that is mapped into IPv6.
+            // A dual-stack socket reports an IPv4 peer as an IPv4-mapped IPv6 address.
             ("10.0.0.0/8", "::ffff:10.0.0.1", true),
             ("10.0.0.0/8", "::ffff:11.0.0.1", false),
             ("::ffff:10.0.0.0/104", "10.7.0.1", true),
             ("::ffff:10.0.0.0/104", "::ffff:10.7.0.1", true),
             ("::ffff:10.0.0.0/104", "11.7.0.1", false),
-            // IPv4 isn't IPv6, however wide the network is.
+            // An IPv6 block never matches an IPv4 address, however wide it is.
             ("::/0", "10.0.0.1", false),
             ("::/0", "::ffff:10.0.0.1", false),
         ] {

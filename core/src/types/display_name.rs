@@ -1,4 +1,4 @@
-//! The name under which a token shows up in listings and in the audit log.
+//! A token's display name, which appears in listings and the audit log.
 
 use super::limits::DISPLAY_NAME_BYTES_MAX;
 
@@ -7,9 +7,8 @@ use super::limits::DISPLAY_NAME_BYTES_MAX;
 pub struct DisplayName(String);
 
 impl DisplayName {
-    /// The name of a token that was asked for by `name`: `token-<name>`, everything but
-    /// letters and digits turned into dashes; `token` alone for an empty name. `None` when
-    /// the name is over its bound.
+    /// Returns `token-<name>`, with characters other than letters and digits replaced by dashes, or
+    /// `token` if `name` is empty. Returns `None` if `name` is too long.
     pub fn for_token(name: &str) -> Option<Self> {
         if name.len() > DISPLAY_NAME_BYTES_MAX {
             return None;
@@ -24,8 +23,8 @@ impl DisplayName {
         Some(Self(name))
     }
 
-    /// The name of a token that somebody got from the auth method at this path, who calls them
-    /// `user`: `userpass-alice`; the method's alone if it has no name for them.
+    /// Returns the name for a login by `user` at the auth method `mount`, such as `userpass-alice`.
+    /// If `user` is empty, it is only the mount name.
     pub fn for_login(mount: &str, user: &str) -> Self {
         let mount = mount.strip_prefix("auth/").unwrap_or(mount);
         let method = mount.chars().map(|c| if c == '/' { '-' } else { c });
@@ -38,22 +37,22 @@ impl DisplayName {
         Self(name)
     }
 
-    /// The name of a root token that init or generate-root makes.
+    /// Returns the name of root tokens from init and generate-root.
     pub fn root() -> Self {
         Self("root".to_owned())
     }
 
-    /// The name of a token that opens a wrapped answer.
+    /// Returns the name of wrapping tokens.
     pub fn wrapping() -> Self {
         Self("response-wrapping".to_owned())
     }
 
-    /// Takes a name back from a record, as it was written.
+    /// Restores a stored name without validation.
     pub(crate) fn from_record(text: String) -> Self {
         Self(text)
     }
 
-    /// The text.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -1,5 +1,5 @@
-//! Lease ids: the path that the lease lies under, and a last segment that is random, or for the
-//! lease of a token "h" and a keyed hash.
+//! Lease IDs. An ID is the lease's path plus a final segment, which is random, or "h" followed by a
+//! keyed hash for a token's own lease.
 
 use std::fmt;
 
@@ -12,50 +12,50 @@ use crate::{
     random::{Random, push_base62},
 };
 
-/// The id of a lease.
+/// A lease ID.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LeaseId {
     path: Path,
     suffix: String,
 }
 
-/// Why a text can't be a lease id. It never repeats the text.
+/// An error from parsing a lease ID. It never echoes the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseIdError {
-    /// The last segment isn't one that the server makes.
-    #[error("a lease id ends with \"/\" and {LEASE_ID_RANDOM_CHARS} letters and digits")]
+    /// The last segment is not in a form that the server generates.
+    #[error("a lease ID must end with \"/\" followed by {LEASE_ID_RANDOM_CHARS} letters and digits")]
     Suffix,
-    /// What comes before it isn't a path.
+    /// The part before the last segment is not a valid path.
     #[error(transparent)]
     Path(#[from] PathError),
 }
 
 impl LeaseId {
-    /// A new id under `path`.
+    /// Generates a random ID under `path`.
     pub fn issue(path: Path, random: &mut dyn Random) -> Self {
         let mut suffix = String::with_capacity(LEASE_ID_RANDOM_CHARS);
         push_base62(random, LEASE_ID_RANDOM_CHARS, &mut suffix);
         Self { path, suffix }
     }
 
-    /// Reads an id.
+    /// Parses a lease ID.
     pub fn parse(text: &str) -> Result<Self, LeaseIdError> {
         let (path, suffix) = text.rsplit_once('/').ok_or(LeaseIdError::Suffix)?;
         Self::of(Path::parse(path)?, suffix)
     }
 
-    /// The id of a token's lease: under the path that made the token.
+    /// Returns the ID of a token's own lease, under the token's source path.
     pub fn of_token(path: Path, hash: &NameHash) -> Self {
         let suffix = format!("h{}", hex::encode(hash.as_bytes()));
         Self { path, suffix }
     }
 
-    /// Whether it is the id of a token's lease.
+    /// Returns whether this is the ID of a token's own lease.
     pub fn is_of_token(&self) -> bool {
         is_of_token(&self.suffix)
     }
 
-    /// An id from its parts.
+    /// Validates `suffix` and combines it with `path`.
     pub fn of(path: Path, suffix: &str) -> Result<Self, LeaseIdError> {
         let fits = suffix.len() == LEASE_ID_RANDOM_CHARS
             && suffix.bytes().all(|byte| byte.is_ascii_alphanumeric());
@@ -68,22 +68,22 @@ impl LeaseId {
         })
     }
 
-    /// The path that the lease lies under.
+    /// Returns the lease's path, without the last segment.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The last segment.
+    /// Returns the last segment.
     pub fn suffix(&self) -> &str {
         &self.suffix
     }
 
-    /// All segments, in order.
+    /// Iterates over all segments, including the last.
     pub fn segments(&self) -> impl Iterator<Item = &str> {
         self.path.segments().chain([self.suffix.as_str()])
     }
 
-    /// The whole id.
+    /// Returns the full ID as a string.
     pub fn text(&self) -> String {
         format!("{}/{}", self.path.as_str(), self.suffix)
     }

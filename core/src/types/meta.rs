@@ -1,29 +1,29 @@
-//! Metadata of a token: a small map of strings.
+//! Token metadata: a small map of strings.
 
 use std::collections::BTreeMap;
 
 use super::limits::{META_ENTRIES_MAX, META_KEY_BYTES_MAX, META_VALUE_BYTES_MAX};
 
-/// Free-form metadata, within bounds.
+/// Free-form metadata with size limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meta(BTreeMap<String, String>);
 
-/// Why metadata was refused.
+/// An error from validating metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaError {
-    /// Over the bound.
-    #[error("metadata has at most {META_ENTRIES_MAX} entries")]
+    /// There are too many entries.
+    #[error("metadata must not have more than {META_ENTRIES_MAX} entries")]
     TooMany,
-    /// A key that is empty, too long or holds control characters.
-    #[error("a metadata key has 1 to {META_KEY_BYTES_MAX} bytes, without control characters")]
+    /// A key is empty, too long or contains control characters.
+    #[error("a metadata key must be 1 to {META_KEY_BYTES_MAX} bytes, without control characters")]
     Key,
-    /// A value over the bound.
-    #[error("a metadata value has at most {META_VALUE_BYTES_MAX} bytes")]
+    /// A value is too long.
+    #[error("a metadata value must not exceed {META_VALUE_BYTES_MAX} bytes")]
     Value,
 }
 
 impl Meta {
-    /// Checks and takes the entries; of equal keys the last one counts.
+    /// Validates and collects the entries. If a key repeats, the last value wins.
     pub fn new(entries: impl IntoIterator<Item = (String, String)>) -> Result<Self, MetaError> {
         let mut map = BTreeMap::new();
         for (key, value) in entries {
@@ -42,14 +42,14 @@ impl Meta {
         Ok(Self(map))
     }
 
-    /// The entries, in order of their keys.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0
             .iter()
             .map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -1,5 +1,5 @@
-//! The words of the domain: ids, times, names, bounds. Each is checked once, where it is
-//! made; whoever holds one may rely on it. No integer stands for "never" or "none".
+//! Basic domain types: IDs, times, names and limits. Each is validated when it is constructed, so
+//! holders can rely on it. "Never" and "none" are enum variants, not sentinel integers.
 
 mod cidr;
 mod display_name;

@@ -1,5 +1,5 @@
-//! Paths: where a lease lies. Always whole segments, so that no path reaches another one by
-//! the way it is written. Names are sealed on disk: `Debug` doesn't show them.
+//! Validated paths of mounts, secrets and leases. Only the canonical spelling is accepted, so one
+//! path cannot alias another. Names are encrypted on disk, so `Debug` hides them too.
 
 use std::fmt;
 
@@ -8,45 +8,45 @@ use super::limits::{
     PATH_SEGMENTS_MAX,
 };
 
-/// One or more segments with "/" between them.
+/// One or more segments separated by "/".
 #[derive(Clone, PartialEq, Eq)]
 pub struct Path(String);
 
-/// Why a text can't be a path. It never repeats the text.
+/// An error from parsing a path. It never echoes the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
-    /// Empty, or over a bound.
+    /// The path is empty or too long.
     #[error(
-        "a path has at least one segment, at most {PATH_SEGMENTS_MAX}, and at most {PATH_BYTES_MAX} bytes"
+        "a path must have 1 to {PATH_SEGMENTS_MAX} segments and at most {PATH_BYTES_MAX} bytes"
     )]
     Length,
-    /// Empty, or a logical path over a bound.
+    /// The logical path is empty or too long.
     #[error(
-        "a logical path has at least one segment, at most {LOGICAL_PATH_SEGMENTS_MAX}, and at most \
+        "a logical path must have 1 to {LOGICAL_PATH_SEGMENTS_MAX} segments and at most \
          {LOGICAL_PATH_BYTES_MAX} bytes"
     )]
     LogicalLength,
-    /// A segment over the bound.
-    #[error("a segment of a path has at most {PATH_SEGMENT_BYTES_MAX} bytes")]
+    /// A segment is too long.
+    #[error("a path segment must not exceed {PATH_SEGMENT_BYTES_MAX} bytes")]
     Segment,
-    /// A slash at an end, or two in a row.
-    #[error("a path has no empty segment: no slash at its ends, no two in a row")]
+    /// The path has a leading, trailing or doubled slash.
+    #[error("a path must not have a leading, trailing or doubled slash")]
     EmptySegment,
-    /// `.` or `..`.
-    #[error("a segment of a path is neither \".\" nor \"..\"")]
+    /// A segment is `.` or `..`.
+    #[error("a path segment must not be \".\" or \"..\"")]
     Dots,
-    /// A control character.
-    #[error("a path holds no control characters")]
+    /// The path contains a control character.
+    #[error("a path must not contain control characters")]
     Characters,
 }
 
 impl Path {
-    /// Reads a path. What isn't one is refused, never corrected.
+    /// Parses a path. Invalid input is rejected, never normalized.
     pub fn parse(text: &str) -> Result<Self, PathError> {
         Self::within(text, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError::Length)
     }
 
-    /// Reads a logical path: that of a mount and what comes after it.
+    /// Parses a logical path: a mount path and the remainder, which together have higher limits.
     pub fn parse_logical(text: &str) -> Result<Self, PathError> {
         Self::within(
             text,
@@ -56,7 +56,7 @@ impl Path {
         )
     }
 
-    /// One that is written in the code.
+    /// Creates a path from a string literal, which is validated only in debug builds.
     pub(crate) fn literal(text: &'static str) -> Self {
         debug_assert!(Self::parse(text).is_ok());
         Self(text.to_owned())
@@ -88,12 +88,12 @@ impl Path {
         Ok(Self(text.to_owned()))
     }
 
-    /// The segments, in order.
+    /// Iterates over the segments.
     pub fn segments(&self) -> impl Iterator<Item = &str> {
         self.0.split('/')
     }
 
-    /// The text.
+    /// Returns the path as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }

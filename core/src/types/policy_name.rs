@@ -1,5 +1,5 @@
-//! Policy names have one canonical form, made here and nowhere else: no spelling of a
-//! name may reach a policy that its plain form doesn't.
+//! Policy names and sets. Names are canonicalized only here, so that no alternative spelling can
+//! reach a policy that the canonical name does not.
 
 use std::fmt;
 
@@ -10,29 +10,29 @@ const DEFAULT: &str = "default";
 /// The policy of wrapping tokens.
 const RESPONSE_WRAPPING: &str = "response-wrapping";
 
-/// A policy name in canonical form: trimmed, lower case, printable ASCII.
+/// A policy name in canonical form: trimmed, lower-case, printable ASCII.
 ///
-/// Anything else than ASCII is refused rather than folded, so that no Unicode spelling
-/// folds to `root`. A comma has no meaning: `a,b` is one policy, as with Vault and OpenBao.
+/// Non-ASCII characters are rejected rather than folded, so that no Unicode spelling can become
+/// `root`. As in Vault and OpenBao, a comma is not a separator: `a,b` is one policy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PolicyName(String);
 
-/// Why a text can't be a policy name.
+/// An error from parsing a policy name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyNameError {
-    /// Nothing but spaces.
-    #[error("a policy name can't be empty")]
+    /// The name is empty or only whitespace.
+    #[error("a policy name must not be empty")]
     Empty,
-    /// Over the bound.
-    #[error("a policy name has at most {POLICY_NAME_BYTES_MAX} characters")]
+    /// The name is too long.
+    #[error("a policy name must not exceed {POLICY_NAME_BYTES_MAX} characters")]
     TooLong,
-    /// Not printable ASCII.
-    #[error("a policy name consists of printable ASCII characters")]
+    /// The name is not printable ASCII.
+    #[error("a policy name must contain only printable ASCII characters")]
     Characters,
 }
 
 impl PolicyName {
-    /// Reads a name and brings it into its canonical form.
+    /// Parses and canonicalizes a name.
     pub fn parse(text: &str) -> Result<Self, PolicyNameError> {
         let text = text.trim_matches(|c: char| c.is_ascii_whitespace());
         if text.is_empty() {
@@ -50,27 +50,27 @@ impl PolicyName {
         Ok(Self(text.to_ascii_lowercase()))
     }
 
-    /// The policy that may do everything.
+    /// Returns the name of the policy that allows everything.
     pub fn root() -> Self {
         Self(ROOT.to_owned())
     }
 
-    /// The policy that every token has unless it is made without.
+    /// Returns the name of the policy that tokens get unless they opt out.
     pub fn default_policy() -> Self {
         Self(DEFAULT.to_owned())
     }
 
-    /// The policy of wrapping tokens, which no other token has.
+    /// Returns the name of the policy that only wrapping tokens have.
     pub fn response_wrapping() -> Self {
         Self(RESPONSE_WRAPPING.to_owned())
     }
 
-    /// Whether this is `root`.
+    /// Returns whether this is `root`.
     pub fn is_root(&self) -> bool {
         self.0 == ROOT
     }
 
-    /// The canonical text.
+    /// Returns the canonical name.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -82,23 +82,24 @@ impl fmt::Display for PolicyName {
     }
 }
 
-/// Policies of a token: sorted, each once, and `root` alone if it is among them.
+/// A token's policies, sorted and deduplicated. If the set contains `root`, it contains nothing
+/// else.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PolicySet(Vec<PolicyName>);
 
-/// Why a list of policies was refused.
+/// An error from building a policy set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicySetError {
-    /// A name was refused.
+    /// A name is invalid.
     #[error(transparent)]
     Name(#[from] PolicyNameError),
-    /// Over the bound.
-    #[error("a token has at most {POLICIES_MAX} policies")]
+    /// There are too many policies.
+    #[error("a token must not have more than {POLICIES_MAX} policies")]
     TooMany,
 }
 
 impl PolicySet {
-    /// The set of these names.
+    /// Creates a set from `names`.
     pub fn new(names: impl IntoIterator<Item = PolicyName>) -> Result<Self, PolicySetError> {
         let set = Self::of(names.into_iter().collect());
         match set.0.len() > POLICIES_MAX {
@@ -116,59 +117,59 @@ impl PolicySet {
         }
     }
 
-    /// All policies of both: as many as both may have.
+    /// Returns the union of both sets. The result is not subject to the size limit.
     pub fn union(&self, other: &Self) -> Self {
         Self::of(self.iter().chain(other.iter()).cloned().collect())
     }
 
-    /// Reads the names, then makes the set of them.
+    /// Parses the names and creates a set from them.
     pub fn parse<'t>(texts: impl IntoIterator<Item = &'t str>) -> Result<Self, PolicySetError> {
         let names: Result<Vec<_>, _> = texts.into_iter().map(PolicyName::parse).collect();
         Self::new(names?)
     }
 
-    /// `root` alone.
+    /// Returns the set that contains only `root`.
     pub fn root() -> Self {
         Self(vec![PolicyName::root()])
     }
 
-    /// What a wrapping token may do.
+    /// Returns the policy set of wrapping tokens.
     pub fn response_wrapping() -> Self {
         Self(vec![PolicyName::response_wrapping()])
     }
 
-    /// Without `default`.
+    /// Removes `default`.
     pub fn without_default(mut self) -> Self {
         self.0.retain(|name| name.as_str() != DEFAULT);
         self
     }
 
-    /// With `default` in it; `root` swallows it.
+    /// Adds `default`, unless the set is `root`.
     pub fn with_default(self) -> Result<Self, PolicySetError> {
         Self::new(self.0.into_iter().chain([PolicyName::default_policy()]))
     }
 
-    /// Whether it is `root`.
+    /// Returns whether the set is `root`.
     pub fn is_root(&self) -> bool {
         self.0.iter().any(PolicyName::is_root)
     }
 
-    /// Whether it holds no policy.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether `name` is in it.
+    /// Returns whether the set contains `name`.
     pub fn contains(&self, name: &PolicyName) -> bool {
         self.0.binary_search(name).is_ok()
     }
 
-    /// Whether all of its policies are in `other`.
+    /// Returns whether `other` contains all of these policies.
     pub fn is_subset(&self, other: &Self) -> bool {
         self.0.iter().all(|name| other.contains(name))
     }
 
-    /// The names, in order.
+    /// Iterates over the names in sorted order.
     pub fn iter(&self) -> impl Iterator<Item = &PolicyName> {
         self.0.iter()
     }
@@ -199,8 +200,8 @@ mod tests {
 
     #[test]
     fn what_only_folds_to_root_is_refused() {
-        // Full width, Cyrillic o, ligatures, combining marks, no-break spaces, zero width,
-        // controls, the Kelvin and long-s family.
+        // Full-width letters, Cyrillic o, accents, combining marks, no-break and zero-width spaces,
+        // control characters, the Kelvin sign and the long s.
         for text in [
             "ｒｏｏｔ",
             "rооt",

@@ -1,9 +1,10 @@
-//! Moments as people write them: `2030-01-31T12:00:00Z`, with fractions and offsets (RFC 3339).
+//! Parses RFC 3339 timestamps such as `2030-01-31T12:00:00Z`, with optional fractions and offsets.
 
 use super::UnixMillis;
 
 impl UnixMillis {
-    /// Reads a moment. One before 1970 is the beginning of 1970. `None` if it isn't one.
+    /// Parses an RFC 3339 timestamp. Times before 1970 are clamped to the epoch. Returns `None` if
+    /// `text` is invalid.
     pub fn from_rfc3339(text: &str) -> Option<Self> {
         let (date, time) = text.split_once(['T', 't'])?;
         let zone = time.find(['Z', 'z', '+', '-'])?;
@@ -12,7 +13,7 @@ impl UnixMillis {
         let (whole, fraction) = time.split_once('.').unwrap_or((time, "0"));
         let [hour, minute, second] = numbers(whole, ':', [2, 2, 2])?;
         let days = days_in(year, month)?;
-        // A leap second is taken for the one after it.
+        // A leap second is treated as the following second.
         if !(1..=days).contains(&day) || hour > 23 || minute > 59 || second > 60 {
             return None;
         }
@@ -40,7 +41,7 @@ impl UnixMillis {
     }
 }
 
-/// Numbers of so many digits each.
+/// Parses `N` fixed-width numbers divided by `separator`.
 fn numbers<const N: usize>(text: &str, between: char, digits: [usize; N]) -> Option<[i64; N]> {
     let mut parts = text.split(between);
     let mut all = [0; N];
@@ -68,7 +69,8 @@ const fn days_in(year: i64, month: i64) -> Option<i64> {
     })
 }
 
-/// Of the Gregorian calendar; years begin in March here, so that a leap day is their last one.
+/// Converts a Gregorian date to days since the epoch. The calculation starts years in March, so
+/// that a leap day comes last.
 const fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let month = (month + 9) % 12;

@@ -1,22 +1,23 @@
-//! Names of token roles. They stand in paths: one segment, of few characters.
+//! Token role names. They appear in paths, so they are limited to one segment of simple characters.
 
 use std::fmt;
 
 use super::limits::ROLE_NAME_BYTES_MAX;
 
-/// The name of a token role. Case matters, as in paths.
+/// The name of a token role. Like paths, it is case-sensitive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RoleName(String);
 
-/// Why a text can't be one.
+/// The string is not a valid role name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "1 to {ROLE_NAME_BYTES_MAX} letters, digits, \"_\", \"-\" and \".\"; neither \"-\" nor \".\" at an end"
+    "must be 1 to {ROLE_NAME_BYTES_MAX} letters, digits, \"_\", \"-\" or \".\", and must \
+     not start or end with \"-\" or \".\""
 )]
 pub struct RoleNameError;
 
 impl RoleName {
-    /// Reads a name.
+    /// Parses a role name.
     pub fn parse(text: &str) -> Result<Self, RoleNameError> {
         let inner = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
         let end = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
@@ -28,7 +29,7 @@ impl RoleName {
         fits.then(|| Self(text.to_owned())).ok_or(RoleNameError)
     }
 
-    /// The text.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -1,21 +1,22 @@
-//! A value that must not leak. It never shows, prints or serializes its content.
+//! A wrapper for secret values, which never prints or serializes its contents.
 
 use std::fmt;
 
 use subtle::ConstantTimeEq;
 use zeroize::Zeroize;
 
-/// Holds a secret: zeroized on drop, compared in constant time, one way out.
+/// A secret value that is zeroized on drop and compared in constant time.
 #[derive(Clone)]
 pub struct Secret<T: Zeroize>(T);
 
 impl<T: Zeroize> Secret<T> {
-    /// Takes the value in.
+    /// Wraps a value.
     pub const fn new(value: T) -> Self {
         Self(value)
     }
 
-    /// The only way out. Whoever calls it answers for where the content goes.
+    /// Returns the value. This is the only way to read it, and the caller is responsible for not
+    /// leaking it.
     pub const fn expose(&self) -> &T {
         &self.0
     }

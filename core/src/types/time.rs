@@ -1,30 +1,30 @@
-//! Moments, durations, expiries. Arithmetic saturates or says that it can't; it never wraps.
+//! Timestamps, durations and expiry times. Arithmetic is saturating or checked; it never wraps.
 
 use std::{fmt, str::FromStr};
 
 use super::limits::{TTL_SECONDS_MAX, TTL_TEXT_BYTES_MAX};
 
-/// A moment of cluster time: milliseconds since the epoch.
+/// A point in cluster time, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnixMillis(u64);
 
 impl UnixMillis {
-    /// From milliseconds since the epoch.
+    /// Creates a timestamp from milliseconds since the epoch.
     pub const fn new(ms: u64) -> Self {
         Self(ms)
     }
 
-    /// Milliseconds since the epoch.
+    /// Returns the milliseconds since the epoch.
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// Whole seconds since the epoch.
+    /// Returns the whole seconds since the epoch.
     pub const fn as_seconds(self) -> u64 {
         self.0 / 1000
     }
 
-    /// This moment moved by `ttl`, or `None` past the end of time.
+    /// Adds `ttl`, or returns `None` on overflow.
     pub const fn checked_add(self, ttl: Ttl) -> Option<Self> {
         match self.0.checked_add(ttl.as_millis()) {
             Some(ms) => Some(Self(ms)),
@@ -32,17 +32,17 @@ impl UnixMillis {
         }
     }
 
-    /// This moment moved by `ttl`, at most to the end of time.
+    /// Adds `ttl`, saturating on overflow.
     pub const fn saturating_add(self, ttl: Ttl) -> Self {
         Self(self.0.saturating_add(ttl.as_millis()))
     }
 
-    /// This moment moved by milliseconds, at most to the end of time.
+    /// Adds `ms` milliseconds, saturating on overflow.
     pub const fn saturating_add_ms(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
     }
 
-    /// Whole seconds from now until this moment; zero when it has passed.
+    /// Returns the whole seconds from `now` until this time, or zero if it has passed.
     pub fn remaining(self, now: Self) -> Ttl {
         let seconds = self.0.saturating_sub(now.0) / 1000;
         Ttl(seconds.min(TTL_SECONDS_MAX))
@@ -53,25 +53,25 @@ impl UnixMillis {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ttl(u64);
 
-/// Why a duration was refused.
+/// An error from parsing a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TtlError {
-    /// Below zero.
-    #[error("a duration can't be negative")]
+    /// The duration is negative.
+    #[error("a duration must not be negative")]
     Negative,
-    /// Above [`TTL_SECONDS_MAX`].
-    #[error("a duration is at most {TTL_SECONDS_MAX} seconds")]
+    /// The duration exceeds [`TTL_SECONDS_MAX`].
+    #[error("a duration must not exceed {TTL_SECONDS_MAX} seconds")]
     TooLong,
-    /// Not a duration.
-    #[error("not a duration: use seconds (90) or units in whole numbers (60s, 20m, 1h30m, 10d)")]
+    /// The syntax is invalid.
+    #[error("invalid duration; use seconds (90) or whole numbers with units (60s, 20m, 1h30m, 10d)")]
     Malformed,
 }
 
 impl Ttl {
-    /// No time at all.
+    /// A duration of zero.
     pub const ZERO: Self = Self(0);
 
-    /// From whole seconds.
+    /// Creates a duration from seconds.
     pub const fn from_seconds(seconds: u64) -> Result<Self, TtlError> {
         if seconds > TTL_SECONDS_MAX {
             Err(TtlError::TooLong)
@@ -80,7 +80,7 @@ impl Ttl {
         }
     }
 
-    /// From a signed number of seconds, as wire formats carry it.
+    /// Creates a duration from signed seconds, as wire formats carry them.
     pub const fn from_signed_seconds(seconds: i64) -> Result<Self, TtlError> {
         if seconds < 0 {
             return Err(TtlError::Negative);
@@ -88,18 +88,18 @@ impl Ttl {
         Self::from_seconds(seconds.unsigned_abs())
     }
 
-    /// Whole seconds.
+    /// Returns the duration in seconds.
     pub const fn as_seconds(self) -> u64 {
         self.0
     }
 
-    /// Milliseconds.
+    /// Returns the duration in milliseconds.
     pub const fn as_millis(self) -> u64 {
         // TTL_SECONDS_MAX keeps the product in range.
         self.0 * 1000
     }
 
-    /// Whether it is no time at all.
+    /// Returns whether the duration is zero.
     pub const fn is_zero(self) -> bool {
         self.0 == 0
     }
@@ -108,7 +108,7 @@ impl Ttl {
 impl FromStr for Ttl {
     type Err = TtlError;
 
-    /// Plain seconds, or whole numbers with the units d, h, m and s.
+    /// Parses plain seconds, or whole numbers with the units d, h, m and s.
     fn from_str(text: &str) -> Result<Self, TtlError> {
         if text.starts_with('-') {
             return Err(TtlError::Negative);
@@ -142,7 +142,7 @@ impl FromStr for Ttl {
         }
         match number {
             None => Self::from_seconds(total),
-            // A number without a unit stands alone: "90", never "1h90".
+            // A number without a unit must be the whole string: "90" is valid, "1h90" is not.
             Some(seconds) if text.bytes().all(|b| b.is_ascii_digit()) => {
                 Self::from_seconds(seconds)
             }
@@ -151,7 +151,7 @@ impl FromStr for Ttl {
     }
 }
 
-/// The short form that [`FromStr`] reads: `768h`, `1h30m`, `0s`.
+/// Formats the duration as [`FromStr`] accepts it, such as `768h`, `1h30m` or `0s`.
 impl fmt::Display for Ttl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (hours, minutes, seconds) = (self.0 / 3600, self.0 / 60 % 60, self.0 % 60);
@@ -168,19 +168,18 @@ impl fmt::Display for Ttl {
     }
 }
 
-/// A duration as a caller asks for it. Zero and absence ask for the default; neither ever
-/// means "forever".
+/// A duration requested by a caller. Zero or absent means the default, never "forever".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TtlRequest {
-    /// Nothing asked for.
+    /// Use the default.
     #[default]
     Default,
-    /// This long; never zero.
+    /// Use this duration, which is never zero.
     Of(Ttl),
 }
 
 impl TtlRequest {
-    /// Reads what the wire carried.
+    /// Converts an optional duration from a request.
     pub const fn new(ttl: Option<Ttl>) -> Self {
         match ttl {
             Some(ttl) if !ttl.is_zero() => Self::Of(ttl),
@@ -188,7 +187,7 @@ impl TtlRequest {
         }
     }
 
-    /// The duration, if one was asked for.
+    /// Returns the requested duration, or `None` for the default.
     pub const fn asked(self) -> Option<Ttl> {
         match self {
             Self::Default => None,
@@ -207,7 +206,7 @@ impl From<Ttl> for TtlRequest {
 impl FromStr for TtlRequest {
     type Err = TtlError;
 
-    /// An empty text asks for the default.
+    /// Parses a duration. An empty string means the default.
     fn from_str(text: &str) -> Result<Self, TtlError> {
         if text.is_empty() {
             Ok(Self::Default)
@@ -217,22 +216,22 @@ impl FromStr for TtlRequest {
     }
 }
 
-/// When something ends.
+/// An expiry time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// Only a revocation ends it.
+    /// Does not expire; valid until revoked.
     Never,
-    /// It is dead from this moment on.
+    /// Invalid from this time on.
     At(UnixMillis),
 }
 
 impl Expiry {
-    /// Whether it has ended.
+    /// Returns whether the expiry time has been reached.
     pub fn is_past(self, now: UnixMillis) -> bool {
         matches!(self, Self::At(end) if now >= end)
     }
 
-    /// Whole seconds left; `None` means that it doesn't end by itself.
+    /// Returns the whole seconds left, or `None` if there is no expiry time.
     pub fn remaining(self, now: UnixMillis) -> Option<Ttl> {
         match self {
             Self::Never => None,
@@ -240,7 +239,7 @@ impl Expiry {
         }
     }
 
-    /// The moment, if there is one.
+    /// Returns the expiry time, if there is one.
     pub const fn at(self) -> Option<UnixMillis> {
         match self {
             Self::Never => None,

@@ -1,5 +1,5 @@
-//! Token ids and accessors. An id is a bearer secret: it lives in a [`Secret`] and only
-//! its keyed hash is ever stored.
+//! Token IDs and accessors. An ID is a bearer secret: it is held in a [`Secret`], and only its
+//! keyed hash is stored.
 
 use std::{borrow::Cow, fmt};
 
@@ -14,41 +14,43 @@ use super::{
 };
 use crate::random::{Random, push_base62};
 
-/// What an issued service token starts with. Clients must not parse it.
+/// The prefix of issued service tokens. Clients must not parse it.
 const SERVICE_PREFIX: &str = "hvs.";
-/// What a batch token starts with.
+/// The prefix of batch tokens.
 const BATCH_PREFIX: &str = "hvb.";
-/// Most bytes of a sealed batch token: its text is no longer than any id that is looked at.
+/// The maximum size of an encrypted batch token, such that its encoded form fits the token ID
+/// limit.
 pub const BATCH_SEALED_BYTES_MAX: usize = (TOKEN_ID_BYTES_MAX - BATCH_PREFIX.len()) / 4 * 3;
 
-/// The id of a token: whoever knows it, is the token.
+/// A token ID. Anyone who knows it can use the token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TokenId(Secret<String>);
 
-/// Why a text can't be a token id. It never repeats the text.
+/// An error from parsing a token ID. It never echoes the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenIdError {
-    /// Empty, or over a bound.
-    #[error("a token id has at most {TOKEN_ID_BYTES_MAX} characters, and at least one")]
+    /// The ID is empty or too long.
+    #[error("a token ID must be 1 to {TOKEN_ID_BYTES_MAX} characters")]
     Length,
-    /// Not printable ASCII, or with a space.
-    #[error("a token id consists of printable ASCII characters without spaces")]
+    /// The ID contains a space or is not printable ASCII.
+    #[error("a token ID must contain only printable ASCII characters, without spaces")]
     Characters,
-    /// A chosen id outside its bounds.
+    /// A custom ID is too short or too long.
     #[error(
-        "a chosen token id has {TOKEN_ID_CUSTOM_BYTES_MIN} to {TOKEN_ID_CUSTOM_BYTES_MAX} characters"
+        "a custom token ID must be {TOKEN_ID_CUSTOM_BYTES_MIN} to \
+         {TOKEN_ID_CUSTOM_BYTES_MAX} characters"
     )]
     CustomLength,
-    /// A chosen id with a dot: dots mark ids that the server issues.
-    #[error("a chosen token id must not contain a dot")]
+    /// A custom ID contains a dot, which is reserved for server-issued IDs.
+    #[error("a custom token ID must not contain a dot")]
     CustomDot,
 }
 
 impl TokenId {
-    /// Characters of a service token id that the server issues.
+    /// The length of a server-issued service token ID.
     pub const ISSUED_CHARS: usize = SERVICE_PREFIX.len() + TOKEN_ID_RANDOM_CHARS;
 
-    /// A new service token id.
+    /// Generates a service token ID.
     pub fn issue(random: &mut dyn Random) -> Self {
         Self::issue_with_length(Self::ISSUED_CHARS, random)
     }
@@ -56,14 +58,14 @@ impl TokenId {
     /// Creates a service token id of `length` characters, but at least [`Self::ISSUED_CHARS`].
     pub fn issue_with_length(length: usize, random: &mut dyn Random) -> Self {
         let length = length.max(Self::ISSUED_CHARS);
-        // The whole length at once, so that no half-filled buffer is left behind.
+        // Allocate the full length now: reallocating would leave part of the ID in freed memory.
         let mut text = String::with_capacity(length);
         text.push_str(SERVICE_PREFIX);
         push_base62(random, length - SERVICE_PREFIX.len(), &mut text);
         Self(Secret::new(text))
     }
 
-    /// Reads an id that a caller presents, in whatever form it was issued.
+    /// Parses an ID of any token type that a caller presents.
     pub fn parse(text: &str) -> Result<Self, TokenIdError> {
         if text.is_empty() || text.len() > TOKEN_ID_BYTES_MAX {
             return Err(TokenIdError::Length);
@@ -74,7 +76,7 @@ impl TokenId {
         Ok(Self(Secret::new(text.to_owned())))
     }
 
-    /// Reads an id that a caller chooses for a new token.
+    /// Parses a custom ID for a new token.
     pub fn custom(text: &str) -> Result<Self, TokenIdError> {
         if !(TOKEN_ID_CUSTOM_BYTES_MIN..=TOKEN_ID_CUSTOM_BYTES_MAX).contains(&text.len()) {
             return Err(TokenIdError::CustomLength);
@@ -85,7 +87,7 @@ impl TokenId {
         Self::parse(text)
     }
 
-    /// The id of a batch token: all of it, sealed. `None`: it would be longer than an id may be.
+    /// Encodes an encrypted batch token as an ID. Returns `None` if it would be too long.
     pub fn of_batch(sealed: &[u8]) -> Option<Self> {
         if sealed.len() > BATCH_SEALED_BYTES_MAX {
             return None;
@@ -96,19 +98,20 @@ impl TokenId {
         Some(Self(Secret::new(text)))
     }
 
-    /// Whether it is made like that of a batch token. No chosen id is: it holds no dot.
+    /// Returns whether the ID has the batch token prefix. A custom ID never does, because it has no
+    /// dot.
     pub fn is_batch(&self) -> bool {
         self.expose().starts_with(BATCH_PREFIX)
     }
 
-    /// Whether a text begins like a token that a server issued, ours or Vault's: then it may be one.
+    /// Returns whether `text` starts like a token issued by Tenure or Vault.
     pub fn is_like_issued(text: &str) -> bool {
         let start = text.split_once('.').map(|(start, _)| start);
         matches!(start, Some("hvs" | "hvb" | "hvr" | "s" | "b" | "r"))
     }
 
-    /// A text with something else in the place of what may be a token: somebody may have put one where a path or a
-    /// name belongs.
+    /// Replaces each word in `text` that looks like a token with the result of `replacement`. Users
+    /// sometimes put a token where a path or name belongs.
     pub fn hidden_in<'t>(text: &'t str, shown: impl Fn(&str) -> String) -> Cow<'t, str> {
         let ends = |next: char| !next.is_ascii_alphanumeric() && !"._-=".contains(next);
         let words = || text.split(ends);
@@ -129,13 +132,14 @@ impl TokenId {
         Cow::Owned(hidden)
     }
 
-    /// The sealed batch token that it is; `None` for any other text. One spelling alone is read.
+    /// Decodes the ciphertext of a batch token. Returns `None` for other IDs and for non-canonical
+    /// base64.
     pub fn sealed_batch(&self) -> Option<Vec<u8>> {
         let text = self.expose().strip_prefix(BATCH_PREFIX)?;
         URL_SAFE_NO_PAD.decode(text).ok()
     }
 
-    /// The id itself.
+    /// Returns the secret ID.
     pub fn expose(&self) -> &str {
         self.0.expose()
     }
@@ -147,31 +151,31 @@ impl fmt::Debug for TokenId {
     }
 }
 
-/// A handle on a token for those who may manage it without knowing its id.
+/// A handle for managing a token without knowing its ID.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Accessor(String);
 
 impl Accessor {
-    /// A new accessor.
+    /// Generates an accessor.
     pub fn issue(random: &mut dyn Random) -> Self {
         let mut text = String::with_capacity(ACCESSOR_CHARS);
         push_base62(random, ACCESSOR_CHARS, &mut text);
         Self(text)
     }
 
-    /// Reads an accessor; `None` for a text that can't be one.
+    /// Parses an accessor. Returns `None` if `text` is malformed.
     pub fn parse(text: &str) -> Option<Self> {
         let fits = text.len() == ACCESSOR_CHARS && text.bytes().all(|b| b.is_ascii_alphanumeric());
         fits.then(|| Self(text.to_owned()))
     }
 
-    /// The text.
+    /// Returns the accessor as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// Shows nothing: an accessor lets those with the right revoke a token.
+/// Hides the value, because an accessor lets an authorized caller revoke the token.
 impl fmt::Debug for Accessor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Accessor(..)")

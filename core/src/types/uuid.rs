@@ -1,4 +1,5 @@
-//! Random ids, written as UUIDs and never used again. They say nothing about what they stand for.
+//! Random IDs, formatted as UUIDs. They are never reused, and reveal nothing about what they
+//! identify.
 
 use std::fmt;
 
@@ -14,10 +15,10 @@ macro_rules! uuid {
         pub struct $name([u8; 16]);
 
         impl $name {
-            /// Bytes of an id.
+            /// The length of an ID in bytes.
             pub const BYTES: usize = 16;
 
-            /// A new id: a random UUID (version 4).
+            /// Generates a random (version 4) UUID.
             pub fn issue(random: &mut dyn Random) -> Self {
                 let mut bytes: [u8; 16] = array(random);
                 bytes[6] = bytes[6] & 0x0f | 0x40;
@@ -25,24 +26,24 @@ macro_rules! uuid {
                 Self(bytes)
             }
 
-            /// Takes an id back; `None` for another length.
+            /// Creates an ID from raw bytes. Returns `None` if the length is wrong.
             pub fn from_slice(bytes: &[u8]) -> Option<Self> {
                 bytes.try_into().ok().map(Self)
             }
 
-            /// Reads an id as it is shown; `None` if it isn't one.
+            /// Parses the lower-case, hyphenated form. Returns `None` for anything else.
             pub fn parse(text: &str) -> Option<Self> {
                 let bytes = hex::decode(text.replace('-', "")).ok()?;
                 Self::from_slice(&bytes).filter(|id| id.to_string() == text)
             }
 
-            /// The bytes.
+            /// Returns the raw bytes.
             pub fn as_bytes(&self) -> &[u8; 16] {
                 &self.0
             }
         }
 
-        /// As UUIDs are written.
+        /// Formats the ID as a lower-case, hyphenated UUID.
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 let text = hex::encode(self.0);
@@ -54,21 +55,21 @@ macro_rules! uuid {
 }
 
 uuid!(
-    /// Stands for a mount in storage keys, so that a mount can be moved, and nothing that an
-    /// earlier mount held is found by a later one at the same path.
+    /// Identifies a mount in storage keys. A mount can therefore move without rewriting data, and a
+    /// later mount at the same path never sees an earlier one's data.
     MountId
 );
 uuid!(
-    /// Stands for an entity: whom tokens belong to.
+    /// Identifies an entity.
     EntityId
 );
 uuid!(
-    /// Stands for an alias: what an auth method calls an entity.
+    /// Identifies an entity alias.
     AliasId
 );
 
 impl MountId {
-    /// The id of a built-in mount: a UUID (version 8) made of a hash of its name.
+    /// Derives a built-in mount's ID, a version 8 UUID, from the hash of its name.
     pub fn of_name(name: &NameHash) -> Self {
         let mut bytes = *name.as_bytes();
         bytes[6] = bytes[6] & 0x0f | 0x80;

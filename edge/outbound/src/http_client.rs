@@ -1,6 +1,8 @@
-//! One request over HTTP/1.1, with TLS if the caller wants it. It follows no redirect and keeps no
-//! connection; what it sends and gets is never logged, and is wiped where it is ours: the HTTP and TLS
-//! libraries have buffers of their own, which go with the connection.
+//! A minimal HTTP/1.1 client with optional TLS. It sends one request per connection and does not
+//! follow redirects.
+//!
+//! Requests and responses are never logged. Buffers owned by this module are zeroized; those of the
+//! HTTP and TLS libraries are only freed with the connection.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -16,37 +18,37 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
-/// Why a request failed. It never quotes what was sent.
+/// An error from an HTTP request. It never quotes the request.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// No answer in time.
-    #[error("no answer within {} ms", .0.as_millis())]
+    /// The request timed out.
+    #[error("request timed out after {} ms", .0.as_millis())]
     Late(Duration),
-    /// No connection.
-    #[error("{0}: {1}")]
+    /// The TCP connection or TLS handshake failed.
+    #[error("failed to connect to {0}: {1}")]
     Connect(String, io::Error),
-    /// The connection broke, or what came is no HTTP.
-    #[error("the connection broke off")]
+    /// The connection was interrupted, or the response was not valid HTTP or was too large.
+    #[error("the connection was interrupted or the response was invalid")]
     Broken,
 }
 
-/// Status and body of an answer.
+/// The status and body of a response.
 pub type Answer = (StatusCode, Zeroizing<Vec<u8>>);
 
-/// Where a request goes.
+/// The destination of a request.
 pub struct Target {
-    /// `host:port`, for errors.
+    /// The `host:port` to use in error messages.
     pub name: String,
-    /// Its addresses: the first that answers is taken.
+    /// The addresses to try, in order.
     pub addresses: Vec<SocketAddr>,
-    /// With what its certificate is checked, and the name that it must have; `None`: plain text.
+    /// The TLS configuration and the expected server name. `None` means plain HTTP.
     pub tls: Option<(ClientConfig, ServerName<'static>)>,
 }
 
-/// Sends a request, and reads an answer of at most `body_max` bytes, all of it within `wait`.
+/// Sends a request and reads a response of at most `body_max` bytes, all within `time_limit`.
 ///
 /// # Errors
-/// There was no whole answer. That the server says no is an answer.
+/// No complete response arrived. An HTTP error status is not an error.
 pub async fn exchange(
     to: Target,
     request: Request<Full<Bytes>>,
@@ -90,7 +92,7 @@ where
         body.copy_to_slice(&mut bytes);
         Ok((status, bytes))
     };
-    // The connection lives as long as the talk.
+    // Drive the connection until the round trip completes.
     tokio::pin!(talk);
     tokio::select! {
         done = &mut talk => done,
@@ -98,7 +100,7 @@ where
     }
 }
 
-/// The authorities of the system.
+/// Loads the system's trusted CA certificates.
 pub fn system_authorities() -> RootCertStore {
     let mut roots = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
@@ -106,15 +108,16 @@ pub fn system_authorities() -> RootCertStore {
     roots
 }
 
-/// TLS that trusts these authorities, without a certificate of its own yet.
+/// Starts a TLS client configuration that trusts `roots`. The caller adds a client certificate, if
+/// any.
 ///
 /// # Errors
-/// There is no authority.
+/// `roots` is empty.
 pub fn trusting(
     roots: RootCertStore,
 ) -> Result<rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>, String> {
     if roots.is_empty() {
-        return Err("there is no authority to check the server by".to_owned());
+        return Err("no CA certificates are available to verify the server".to_owned());
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)

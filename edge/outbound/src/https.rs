@@ -1,5 +1,5 @@
-//! Requests to other systems, within a time and a size. What strangers can cause goes over HTTPS alone, and never to
-//! addresses at which a cloud tells its machines their secrets.
+//! Sends requests to external services, with time and size limits. Requests that unauthenticated
+//! clients can trigger must use HTTPS. Cloud metadata addresses are blocked to prevent SSRF.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -20,43 +20,43 @@ use tokio::{net::lookup_host, time::Instant};
 use crate::http_client::{HttpError, Target, exchange, system_authorities, trusting};
 use crate::limits::OUTSIDE_ANSWER_BYTES_MAX;
 
-/// After so long the authorities of the system are read anew.
+/// How long the system's CA certificates are cached.
 const SYSTEM_AUTHORITIES_KEPT: Duration = Duration::from_secs(60);
 const HTTPS_PORT: u16 = 443;
 const HTTP_PORT: u16 = 80;
 
-/// Where a request may go.
+/// Restricts where a request may be sent.
 #[derive(Clone, Copy)]
 pub struct Reach {
-    /// Also in plain text.
+    /// Whether plain HTTP is allowed.
     plain: bool,
-    /// Also to the addresses at which clouds tell machines their secrets.
+    /// Whether link-local and cloud metadata addresses are allowed.
     near: bool,
 }
 
 impl Reach {
-    /// Other systems, over TLS.
+    /// HTTPS only, and no metadata addresses.
     pub const OUTSIDE: Self = Self {
         plain: false,
         near: false,
     };
-    /// The same, and in plain text where an operator has said so.
+    /// Also allows plain HTTP, for URLs that an operator configured.
     pub const CONFIGURED: Self = Self {
         plain: true,
         near: false,
     };
-    /// What tells the node who it is.
+    /// Allows plain HTTP and metadata addresses, for fetching the node's own credentials.
     pub const OF_NODE: Self = Self {
         plain: true,
         near: true,
     };
 }
 
-/// Why there is no answer.
+/// A request failed without a response.
 pub struct Unanswered {
-    /// The reason. It quotes nothing of what was sent.
+    /// The error message. It never quotes the request.
     pub problem: String,
-    /// Whether the request may have arrived.
+    /// Whether the request may have reached the server.
     pub was_sent: bool,
 }
 
@@ -75,23 +75,23 @@ impl From<&str> for Unanswered {
     }
 }
 
-/// Sends a request, and gives status and body of the answer, whatever it says. A host among its headers is the name that
-/// the other system is called by.
+/// Sends a request and returns the response's status and body, whatever the status. A `Host` header
+/// in the request overrides the one derived from the URL.
 ///
 /// # Errors
-/// It can't go there, or there was no whole answer.
+/// The URL is invalid or not allowed by `policy`, or no complete response arrived.
 pub async fn request(
     asked: &HttpsRequest,
     reach: Reach,
     wait: Duration,
 ) -> Result<(u16, zeroize::Zeroizing<Vec<u8>>), Unanswered> {
-    let uri: Uri = asked.url.parse().map_err(|_| "its address is no URL")?;
+    let uri: Uri = asked.url.parse().map_err(|_| "the address is not a valid URL")?;
     let (is_tls, usual_port) = match uri.scheme_str() {
         Some("https") => (true, HTTPS_PORT),
         Some("http") if reach.plain => (false, HTTP_PORT),
-        _ => return Err("its address doesn't begin with https://".into()),
+        _ => return Err("the URL must start with https://".into()),
     };
-    let written = uri.host().ok_or("its address names no host")?;
+    let written = uri.host().ok_or("the URL has no host")?;
     let port = uri.port_u16().unwrap_or(usual_port);
     let host_header = match port == usual_port {
         true => written.to_owned(),
@@ -100,17 +100,18 @@ pub async fn request(
     let host = written.trim_matches(['[', ']']).to_owned();
     let name = format!("{host}:{port}");
     let found = tokio::time::timeout(wait, lookup_host((host.as_str(), port))).await;
-    let found = found.map_err(|_| "its name isn't found in time")?;
-    let found = found.map_err(|error| format!("{name}: {error}"))?;
+    let found = found.map_err(|_| "DNS lookup timed out")?;
+    let found = found.map_err(|error| format!("failed to resolve {name}: {error}"))?;
     let addresses: Vec<_> = found
         .filter(|found| reach.near || is_outside(found.ip()))
         .collect();
     if addresses.is_empty() {
-        return Err(format!("{name} has no address that may be asked").into());
+        return Err(format!("{name} has no permitted address: link-local, unspecified and cloud metadata \
+             addresses are blocked").into());
     }
     let tls = match is_tls {
         true => {
-            let server = ServerName::try_from(host).map_err(|_| "its name can't be checked")?;
+            let server = ServerName::try_from(host).map_err(|_| "the host is not a valid TLS server name")?;
             Some((tls(&asked.authorities)?, server))
         }
         false => None,
@@ -132,7 +133,7 @@ pub async fn request(
     let body = Full::new(Bytes::from_owner(asked.body.clone()));
     let request = request
         .body(body)
-        .map_err(|_| "the request can't be sent")?;
+        .map_err(|_| "failed to build the request: invalid method, path or header")?;
     let answer = exchange(target, request, OUTSIDE_ANSWER_BYTES_MAX, wait).await;
     let (status, body) = answer.map_err(|error| Unanswered {
         problem: error.to_string(),
@@ -141,8 +142,8 @@ pub async fn request(
     Ok((status.as_u16(), body))
 }
 
-/// TLS that trusts these authorities, or else those of the system. Their files aren't read for each request: strangers cause
-/// some.
+/// Returns a TLS configuration that trusts the CA certificates in `pem`, or the system's if it is
+/// empty. The system's are cached, because unauthenticated clients can trigger requests.
 fn tls(pem: &str) -> Result<ClientConfig, String> {
     static SYSTEM: Mutex<Option<(Instant, ClientConfig)>> = Mutex::new(None);
     let made = || Ok::<_, String>(trusting(authorities(pem)?)?.with_no_client_auth());
@@ -160,25 +161,24 @@ fn tls(pem: &str) -> Result<ClientConfig, String> {
     Ok(config)
 }
 
-/// Those that are given, or else the system's.
+/// Parses the CA certificates in `pem`, or loads the system's if it is empty.
 ///
 /// # Errors
-/// One of them is no certificate.
+/// A certificate is invalid.
 pub fn authorities(pem: &str) -> Result<RootCertStore, String> {
     if pem.is_empty() {
         return Ok(system_authorities());
     }
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate = certificate.map_err(|error| format!("its authorities: {error}"))?;
+        let certificate = certificate.map_err(|error| format!("invalid CA certificate: {error}"))?;
         let added = roots.add(certificate);
-        added.map_err(|error| format!("its authorities: {error}"))?;
+        added.map_err(|error| format!("invalid CA certificate: {error}"))?;
     }
     Ok(roots)
 }
 
-/// Addresses beside the link-local ones at which clouds answer their machines alone: AWS and Google over IPv6,
-/// Azure, Alibaba.
+/// Cloud metadata addresses that are not link-local: AWS and Google over IPv6, Azure, and Alibaba.
 const OF_CLOUDS: [IpAddr; 4] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
     IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
@@ -186,7 +186,8 @@ const OF_CLOUDS: [IpAddr; 4] = [
     IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
 ];
 
-/// Whether an address may be asked. Those of this machine may: the other system can run beside the node.
+/// Returns whether external requests may go to `address`. Loopback is allowed, because the service
+/// may run on the same host.
 pub fn is_outside(address: IpAddr) -> bool {
     let address = address.to_canonical();
     let is_link_local = match address {

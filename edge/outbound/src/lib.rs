@@ -1,5 +1,6 @@
-//! Requests to other systems, within a time and a size, and AWS's keys and signatures: what the server, the agent and
-//! the command line have in common. It must never log or quote what it sends and gets.
+//! Outbound HTTP requests with time and size limits, and AWS credentials and request signing.
+//! Shared by the server, the agent and the CLI. Request and response contents must never be logged
+//! or quoted in errors.
 
 pub mod aws;
 pub mod http_client;

@@ -1,8 +1,9 @@
-//! Every bound of these requests, with its unit in its name.
+//! Limits on outbound requests. Each name includes its unit.
 
-/// Longest request to another system, from its name to the last byte of the answer.
+/// Timeout of a request to an external service, from DNS lookup to the last byte of the response.
 pub const OUTSIDE_REQUEST_MS_MAX: u64 = 15_000;
-/// Most bytes of the answer to it.
+/// Maximum size of a response body.
 pub const OUTSIDE_ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Longest wait for what tells a machine its keys: it is near by, or isn't there.
+/// Timeout of a request to an AWS metadata endpoint. It is short, because the endpoint is either
+/// local or absent.
 pub const AWS_METADATA_MS_MAX: u64 = 2_000;

@@ -1,6 +1,8 @@
-//! Places in a bounded resource (connections, calls, bytes), shared fairly: one client never holds
-//! more than its share, some places are kept for members and operators, and where there is no room,
-//! whoever needs its place least gives way. Never waits, and knows nothing of what a place is for.
+//! Fair admission control for a bounded resource such as connections, requests or bytes.
+//!
+//! Capacity is measured in slots. No client may hold more than its share, and some slots are
+//! reserved for cluster members and operators. When the resource is full, the lowest-priority
+//! holder is preempted. Acquiring a slot never waits.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,25 +17,25 @@ use std::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// One client gets this part of a bounded resource at most: a quarter.
+/// One client may hold at most a quarter of the capacity.
 const PLACES_OF_ONE_CLIENT_PART: usize = 4;
-/// But so many places at least, where there are so many.
+/// A client's minimum share, if the total capacity allows it.
 const PLACES_OF_ONE_CLIENT_MIN: usize = 16;
-/// This part of a bounded resource is kept for members and operators: a sixteenth.
+/// One sixteenth of the capacity is reserved for members and operators.
 const PLACES_KEPT_PART: usize = 16;
-/// Locks over the clients of one resource: callers of different clients rarely meet.
+/// The number of locks over the client table, so that different clients rarely contend.
 const SHARDS: usize = 16;
-/// So many of a client's holders of the lowest level are compared, the first to come first: a flood must
-/// not cost a look at all of them for each newcomer.
+/// The number of a client's level-0 holders, oldest first, that are compared when choosing one to
+/// preempt. Without this bound, each connection of a flood would scan all holders.
 const COMPARED_MAX: usize = 32;
 
-/// Whose places are counted together while nothing but an address is known: an IPv4 address, or the
-/// /64 of an IPv6 address, which is what one host has at its choice. Callers without an address are one.
+/// Identifies a client by address: an IPv4 address, or the /64 of an IPv6 address, since one host
+/// can usually use its whole /64. All clients without an address share one value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Network([u8; 16]);
 
 impl Network {
-    /// The network of an address.
+    /// Returns the network that `address` belongs to.
     pub fn of(address: Option<IpAddr>) -> Self {
         let Some(address) = address else {
             return Self::default();
@@ -48,25 +50,25 @@ impl Network {
         }
     }
 
-    /// The bytes of its first address.
+    /// Returns the network's first address as IPv6 octets.
     pub fn octets(self) -> [u8; 16] {
         self.0
     }
 }
 
-/// How many places there are.
+/// The slot limits of a [`FairLimiter`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// For all clients together.
+    /// The total number of slots.
     pub all: usize,
-    /// For one client.
+    /// The maximum number of slots per client.
     pub each: usize,
-    /// How many of all are kept for members and operators.
+    /// How many of the total are reserved for members and operators.
     pub kept: usize,
 }
 
 impl Bounds {
-    /// The usual split: a client's share is a quarter, a sixteenth is kept.
+    /// Returns the default split of `total` slots: a quarter per client, and a sixteenth reserved.
     pub fn shared(all: usize) -> Self {
         let least = PLACES_OF_ONE_CLIENT_MIN.min(all);
         Self {
@@ -77,28 +79,29 @@ impl Bounds {
     }
 }
 
-/// What a client may claim.
+/// The slots that a client may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// Its share of what isn't kept: anybody.
+    /// Unreserved slots, up to the client's share. This is the default.
     Common,
-    /// Its share, also of what is kept: for calls that only operators need.
+    /// Reserved slots too, up to the client's share. For requests that only operators need.
     Kept,
-    /// Any place: members, root tokens, and proxies that speak for many.
+    /// Any slot, with no per-client limit. For members, root tokens, and proxies that serve many
+    /// clients.
     Any,
 }
 
-/// Why there is no place.
+/// The reason why no slot was available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Full {
-    /// The client holds its share.
+    /// The client already holds its full share.
     Share,
-    /// All places are taken.
+    /// All slots are in use.
     All,
 }
 
 impl Full {
-    /// A word for metrics.
+    /// Returns the metric label value.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Share => "share",
@@ -107,25 +110,24 @@ impl Full {
     }
 }
 
-/// How much somebody needs the place that it holds. The least gives way first: by `level`, then whoever
-/// has been there longest.
+/// A holder's priority. The lowest `level` is preempted first, and within a level the oldest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PreemptionPriority {
-    /// What counts first.
+    /// The priority level. Lower levels are preempted first.
     pub level: u8,
-    /// Since when it is so.
+    /// When the holder entered this level.
     pub since: Instant,
 }
 
-/// Somebody who may have to give way.
+/// A slot holder that can be preempted.
 pub trait Preemptible: Send + Sync {
-    /// How much it needs its place now. `None`: it doesn't give way.
+    /// Returns the holder's current priority, or `None` if it cannot be preempted now.
     fn priority(&self) -> Option<PreemptionPriority>;
-    /// Its place is another's now. Must not block, nor ask for a place.
+    /// Notifies the holder that it has lost its slot. Must not block or acquire a slot.
     fn preempt(&self);
 }
 
-/// A holder whose priority never changes: the first to come is the first to go.
+/// A holder with a fixed priority, so that the oldest is preempted first.
 #[derive(Debug)]
 pub struct PreemptionSignal {
     since: Instant,
@@ -139,7 +141,7 @@ impl Default for PreemptionSignal {
 }
 
 impl PreemptionSignal {
-    /// Comes now; `gone` is cancelled when it has to give way.
+    /// Creates a holder that cancels `cancel` when it is preempted.
     pub fn new(gone: CancellationToken) -> Self {
         Self {
             since: Instant::now(),
@@ -147,7 +149,7 @@ impl PreemptionSignal {
         }
     }
 
-    /// Waits until it has to give way.
+    /// Waits until the holder is preempted.
     pub async fn preempted(&self) {
         self.gone.cancelled().await;
     }
@@ -166,7 +168,8 @@ impl Preemptible for PreemptionSignal {
     }
 }
 
-/// The places of one resource. Clones are the same ones.
+/// Shares one resource's slots fairly between clients identified by `K`. Clones share the same
+/// state.
 pub struct Places<K>(Arc<Shared<K>>);
 
 struct Shared<K> {
@@ -180,7 +183,7 @@ struct Shared<K> {
 #[derive(Default)]
 struct Client {
     taken: usize,
-    /// Those who may give way, in the order in which they came.
+    /// The client's preemptible holders, in order of arrival.
     holders: BTreeMap<u64, Held>,
 }
 
@@ -189,7 +192,7 @@ struct Held {
     holder: Arc<dyn Preemptible>,
 }
 
-/// A place, or several, until it is dropped.
+/// One or more acquired slots, released on drop.
 pub struct Place<K: Clone + Eq + Hash> {
     shared: Arc<Shared<K>>,
     client: K,
@@ -206,21 +209,21 @@ impl<K> Clone for Places<K> {
 
 impl<K> std::fmt::Debug for Places<K> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Places")
-            .field("bounds", &self.0.bounds)
-            .field("taken", &self.taken())
+        f.debug_struct("FairLimiter")
+            .field("limits", &self.0.bounds)
+            .field("in_use", &self.taken())
             .finish()
     }
 }
 
 impl<K: Clone + Eq + Hash> std::fmt::Debug for Place<K> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Place").field(&self.amount).finish()
+        f.debug_tuple("Slot").field(&self.amount).finish()
     }
 }
 
 impl<K> Places<K> {
-    /// Places of which none is taken.
+    /// Creates a limiter with all slots free.
     pub fn new(bounds: Bounds) -> Self {
         Self(Arc::new(Shared {
             bounds,
@@ -231,30 +234,30 @@ impl<K> Places<K> {
         }))
     }
 
-    /// How many are taken.
+    /// Returns the number of slots in use.
     pub fn taken(&self) -> usize {
         self.0.taken.load(Ordering::Acquire)
     }
 
-    /// How many there are.
+    /// Returns the limits.
     pub fn bounds(&self) -> Bounds {
         self.0.bounds
     }
 }
 
 impl<K: Clone + Eq + Hash> Places<K> {
-    /// Takes one place, and holds it whoever comes.
+    /// Acquires one slot that cannot be preempted.
     ///
     /// # Errors
-    /// There is none, and nobody gives way.
+    /// No slot is free, and no holder can be preempted.
     pub fn take(&self, client: K, claim: Claim) -> Result<Place<K>, Full> {
         self.enter(client, claim, 1, None)
     }
 
-    /// Takes one place for somebody who may have to give way later.
+    /// Acquires one slot that may later be preempted.
     ///
     /// # Errors
-    /// There is none, and nobody gives way.
+    /// No slot is free, and no holder can be preempted.
     pub fn take_preemptible(
         &self,
         client: K,
@@ -264,7 +267,7 @@ impl<K: Clone + Eq + Hash> Places<K> {
         self.enter(client, claim, 1, Some(holder))
     }
 
-    /// A holder of nothing yet; see [`Place::resize`].
+    /// Returns a handle that holds no slots yet. Grow it with [`Slot::resize`].
     pub fn none(&self, client: K) -> Place<K> {
         Place {
             shared: Arc::clone(&self.0),
@@ -305,7 +308,7 @@ impl<K: Clone + Eq + Hash> Places<K> {
             }
         }
         shared.taken.fetch_add(amount, Ordering::AcqRel);
-        // From here on its drop gives it back.
+        // From here on, dropping `slot` undoes the accounting, including on the error path.
         let place = Place {
             shared: Arc::clone(shared),
             client,
@@ -333,7 +336,7 @@ impl<K> Shared<K> {
         }
     }
 
-    /// Outside of all locks.
+    /// Releases a preempted holder's slots and notifies it. Must be called without holding a lock.
     fn leave(&self, gone: &Held) {
         self.taken.fetch_sub(gone.amount, Ordering::AcqRel);
         gone.holder.preempt();
@@ -347,9 +350,10 @@ impl<K: Clone + Eq + Hash> Shared<K> {
         lock(&self.shards[index])
     }
 
-    /// Takes its place from whoever needs it least, but not from `newcomer`.
+    /// Removes and returns the lowest-priority holder other than `new_id`.
     fn make_room(&self, newcomer: u64) -> Option<Held> {
-        // Again if it has left by itself meanwhile. Others do the same: each round frees a place.
+        // Retry if the chosen holder released its slot in the meantime. The loop makes progress,
+        // because each retry means that a slot was freed.
         loop {
             let mut least: Option<(PreemptionPriority, u64, K)> = None;
             for shard in &self.shards {
@@ -376,13 +380,13 @@ impl<K: Clone + Eq + Hash> Shared<K> {
     }
 }
 
-/// Nothing that runs under these locks can panic half-way through a change.
+/// Ignores poisoning: no code under these locks can panic partway through an update.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Client {
-    /// Who needs its place least, beside a newcomer.
+    /// Returns the client's lowest-priority holder other than `new_id`.
     fn least(&self, newcomer: u64) -> Option<(PreemptionPriority, u64)> {
         let mut least = None;
         let mut compared = 0;
@@ -407,8 +411,8 @@ impl Client {
 }
 
 impl<K: Clone + Eq + Hash> Place<K> {
-    /// Makes it so many places, for a client that has no better claim than others. False, and nothing
-    /// changed, if there are not enough.
+    /// Grows or shrinks the handle to `amount` slots, as a [`SlotClass::Common`] client. Returns
+    /// false, and changes nothing, if too few are available.
     pub fn resize(&mut self, amount: usize) -> bool {
         if amount <= self.amount {
             self.release(self.amount - amount);
@@ -448,7 +452,7 @@ impl<K: Clone + Eq + Hash> Place<K> {
             return;
         };
         if self.yields {
-            // It has given way: its place is another's.
+            // The holder was preempted, which already released its slot.
             if known.remove(self.id).is_none() {
                 return;
             }

@@ -10,7 +10,7 @@ const BOUNDS: Bounds = Bounds {
     kept: 2,
 };
 
-/// Gives way unless it is told to stay.
+/// A holder that can be preempted unless it is pinned.
 #[derive(Default)]
 struct Player {
     stays: AtomicBool,
@@ -55,7 +55,7 @@ fn a_client_gets_its_share_and_some_places_are_kept() {
     held.extend((0..2).map(|_| places.take(2, Claim::Common).unwrap()));
     assert_eq!(places.take(3, Claim::Common).unwrap_err(), Full::All);
     held.push(places.take(3, Claim::Kept).unwrap());
-    // Whoever may have any isn't held to a share.
+    // Unrestricted clients are not limited to a share.
     held.push(places.take(1, Claim::Any).unwrap());
     assert_eq!(places.take(4, Claim::Any).unwrap_err(), Full::All);
     assert_eq!(places.taken(), 8);
@@ -77,7 +77,8 @@ fn who_needs_it_least_gives_way_and_first_to_its_own_client() {
                 .unwrap()
         })
         .collect();
-    // Its share is full: of its own the oldest of the lowest level that doesn't stay.
+    // The client's share is full, so its own oldest unpinned holder at the lowest level is
+    // preempted.
     let fifth = places.take(1, Claim::Common).unwrap();
     let gone: Vec<_> = players.iter().map(|player| is_gone(player)).collect();
     assert_eq!(gone, [false, false, true, false]);
@@ -91,11 +92,11 @@ fn who_needs_it_least_gives_way_and_first_to_its_own_client() {
                 .unwrap()
         })
         .collect();
-    // All are taken: the oldest of all, whoever's it is.
+    // All slots are in use, so the oldest lowest-level holder of any client is preempted.
     let third = places.take(3, Claim::Common).unwrap();
     assert!(is_gone(&players[3]) && !is_gone(&others[0]));
     assert_eq!(places.taken(), 6);
-    // A place that was another's already is given back by nobody.
+    // Dropping a preempted slot does not release it a second time.
     drop(held);
     assert_eq!(places.taken(), 4);
     drop((more, third, fifth));
@@ -141,8 +142,8 @@ fn a_network_is_an_ipv4_address_or_the_half_of_an_ipv6_address() {
 }
 
 proptest! {
-    /// Whatever is taken, lent, preempted and dropped in whatever order: the counts are what is held, and
-    /// no bound is passed.
+    /// After any sequence of acquiring, preempting and dropping, the counts match the held slots
+    /// and no limit is exceeded.
     #[test]
     fn counts_are_what_is_held(steps in prop::collection::vec((0u8..4, 0u8..4, any::<usize>()), 1..200)) {
         let places = Places::new(BOUNDS);

@@ -1,5 +1,4 @@
-//! Where a listener listens: an IP address with a port, or a socket in the file system, with who may connect
-//! to it.
+//! Listener addresses: a TCP address, or a Unix socket with its ownership and mode.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -10,11 +9,11 @@ use super::mode::MODE_BITS;
 use super::section::Section;
 use super::values::{Value, as_string};
 
-/// Mode of a socket that is its owner's alone, and of one for a group.
+/// The default mode of a socket without a `socket_group`.
 const OWNER_MODE: u32 = 0o600;
 const GROUP_MODE: u32 = 0o660;
 
-/// Where a listener listens.
+/// The address of a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListenAddress {
     /// `listener "tcp"`.
@@ -23,21 +22,21 @@ pub enum ListenAddress {
     Unix(UnixAddress),
 }
 
-/// A socket in the file system. Whoever may write to it may connect.
+/// A Unix socket. Any user with write permission on it can connect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnixAddress {
-    /// `address`: its path.
+    /// `address`: the socket's path.
     pub path: PathBuf,
     /// `socket_mode`.
     pub mode: u32,
-    /// `socket_user`, by its number; otherwise who runs the server.
+    /// `socket_user` as a user ID. Defaults to the user that runs the process.
     pub user: Option<u32>,
-    /// `socket_group`, by its number.
+    /// `socket_group` as a group ID.
     pub group: Option<u32>,
 }
 
 impl ListenAddress {
-    /// IP address and port, if it has them.
+    /// Returns the IP address and port of a TCP listener.
     pub fn tcp(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(address) => Some(*address),
@@ -45,7 +44,7 @@ impl ListenAddress {
         }
     }
 
-    /// A key of its stanza, as messages name it.
+    /// Returns `key` prefixed with the listener's stanza name, for messages.
     pub fn key(&self, key: &str) -> String {
         match self {
             Self::Tcp(_) => format!("listener \"tcp\": {key}"),
@@ -68,8 +67,8 @@ pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigErro
     let mode = section.mode("socket_mode", MODE_BITS)?;
     let user = section.parse("socket_user", as_user)?;
     let group = section.parse("socket_group", as_group)?;
-    let path = path.ok_or_else(|| section.error("address", "is needed: the path of the socket"))?;
-    // Who names a group wants it to be let in.
+    let path = path.ok_or_else(|| section.error("address", "is required; set it to the socket's path"))?;
+    // Setting a group implies that the group should have access.
     let usual = if group.is_some() {
         GROUP_MODE
     } else {
@@ -83,27 +82,27 @@ pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigErro
     })
 }
 
-/// A user of this machine, by name or number.
+/// Parses a user name or numeric ID.
 pub fn as_user(value: &Value) -> Result<u32, String> {
     id_of(value, "/etc/passwd")
 }
 
-/// A group of this machine, by name or number.
+/// Parses a group name or numeric ID.
 pub fn as_group(value: &Value) -> Result<u32, String> {
     id_of(value, "/etc/group")
 }
 
-/// A number, or a name that this machine's own file has a number for.
+/// Parses a numeric ID, or looks up a name in a passwd-style `file`.
 fn id_of(value: &Value, file: &str) -> Result<u32, String> {
     let name = as_string(value)?;
     if let Ok(id) = name.parse() {
         return Ok(id);
     }
-    let known = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
+    let known = std::fs::read_to_string(file).map_err(|error| format!("failed to read {file}: {error}"))?;
     let id = known.lines().find_map(|line| {
         let mut fields = line.split(':');
         let is_it = fields.next() == Some(name.as_str());
         is_it.then(|| fields.nth(1)?.parse().ok()).flatten()
     });
-    id.ok_or_else(|| format!("{name:?} is not in {file}: write its number"))
+    id.ok_or_else(|| format!("{name:?} was not found in {file}; use its numeric ID"))
 }

@@ -1,15 +1,15 @@
-//! The cipher suites of TLS 1.2 by their names.
+//! Looks up TLS 1.2 cipher suites by name.
 
 use rustls::SupportedCipherSuite;
 
-/// Names of cipher suites as Vault's users write them, which is as IANA does. Go leaves the hash out of
-/// those with ChaCha20.
+/// Returns whether `name` is the suite's IANA name, as Vault configurations use. Go omits the hash
+/// suffix of the ChaCha20 suites, so that form matches too.
 pub fn is_named(suite: &SupportedCipherSuite, name: &str) -> bool {
     let known = suite.suite().as_str().unwrap_or_default();
     known == name || known.strip_suffix("_SHA256") == Some(name)
 }
 
-/// Whether there is a suite of this name for TLS 1.2.
+/// Returns whether a TLS 1.2 suite with this name is supported.
 pub fn is_offered(name: &str) -> bool {
     let known = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.iter();
     known
@@ -17,7 +17,7 @@ pub fn is_offered(name: &str) -> bool {
         .any(|suite| is_named(suite, name))
 }
 
-/// The names of those that there are for TLS 1.2.
+/// Returns the names of the supported TLS 1.2 suites.
 pub fn offered_suites() -> Vec<&'static str> {
     let known = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.iter();
     known

@@ -1,4 +1,4 @@
-//! The values of what is not configured, each with its reason. Bounds are in `crate::limits`.
+//! Default configuration values. Limits are in `crate::limits`.
 
 use std::time::Duration;
 
@@ -8,5 +8,5 @@ pub const SECOND: Duration = Duration::from_secs(1);
 pub const HOUR: Duration = Duration::from_secs(3600);
 /// A day.
 pub const DAY: Duration = Duration::from_secs(24 * 3600);
-/// Port of the first listener, as in Vault.
+/// The default listener port, as in Vault.
 pub const API_PORT: u16 = 8200;

@@ -1,12 +1,12 @@
-//! The environment's word: `TENURE_…`, and the `BAO_` and `VAULT_` forms where that is not set. A variable
-//! that is set but empty counts as not set. Reads no secret.
+//! Configuration from environment variables. `TENURE_*` takes precedence over `BAO_*` and
+//! `VAULT_*`, and an empty variable counts as unset. Token variables are never read.
 
 use std::collections::BTreeMap;
 
-/// What the names of variables begin with; the first that is set wins.
+/// The variable name prefixes, in order of precedence.
 const PREFIXES: [&str; 3] = ["TENURE_", "BAO_", "VAULT_"];
 
-/// The variables that a configuration may look at.
+/// The environment variables and host name available to a configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Environment {
     variables: BTreeMap<String, String>,
@@ -14,14 +14,14 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// The environment of this process, and the host name.
+    /// Captures the current process's environment and the host name.
     pub fn of_process() -> Self {
         let ours = |name: &str| PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .filter(|(name, _)| ours(name) && !name.ends_with("_TOKEN"))
             .collect();
-        // Linux; elsewhere node_id has to be set.
+        // This works only on Linux. Elsewhere, `node_id` must be configured.
         let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
         Self {
             variables,
@@ -29,7 +29,7 @@ impl Environment {
         }
     }
 
-    /// An environment made by hand.
+    /// Creates an environment from explicit values.
     pub fn of<const N: usize>(variables: [(&str, &str); N], host_name: Option<&str>) -> Self {
         let variables = variables
             .iter()
@@ -41,12 +41,13 @@ impl Environment {
         }
     }
 
-    /// The name of this machine.
+    /// Returns the host name.
     pub fn host_name(&self) -> Option<&str> {
         self.host_name.as_deref()
     }
 
-    /// `TENURE_<name>`, else `BAO_<name>`, else `VAULT_<name>`.
+    /// Returns the full name and value of the first of `TENURE_<name>`, `BAO_<name>` and
+    /// `VAULT_<name>` that is set.
     pub fn get(&self, name: &str) -> Option<(String, &str)> {
         PREFIXES.into_iter().find_map(|prefix| {
             let full = format!("{prefix}{name}");

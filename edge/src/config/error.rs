@@ -1,5 +1,5 @@
-//! What can be wrong with a configuration. Each error names the file, line and column, and
-//! the key. Never shows the content of a file beyond the value that is wrong.
+//! Configuration errors. They name the file, line, column and key, and quote at most the invalid
+//! value.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -7,19 +7,19 @@ use std::sync::Arc;
 
 use tenure_core::hcl::Position;
 
-/// Where a setting was made.
+/// Where a setting came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// A configuration file.
     File {
-        /// The file as it was named.
+        /// The file's path, as given.
         path: Arc<Path>,
-        /// The place in it; `None` for the whole.
+        /// The position in the file, or `None` for the file as a whole.
         at: Option<Position>,
     },
     /// An environment variable.
     Environment(String),
-    /// Nobody set it.
+    /// The default value.
     Default,
 }
 
@@ -36,49 +36,49 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Why a configuration was refused.
+/// An error in a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// A file or directory can't be read.
-    #[error("{}: cannot be read: {source}", path.display())]
+    /// A file or directory could not be read.
+    #[error("failed to read {}: {source}", path.display())]
     Read {
-        /// The file.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// A directory without a configuration file, or a file that is no text.
+    /// A directory has no configuration files, or a file is too large or not UTF-8.
     #[error("{}: {problem}", path.display())]
     File {
         /// The file or directory.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// Not HCL or not JSON.
+    /// The file is not valid HCL or JSON.
     #[error("{origin}: {message}")]
     Syntax {
-        /// File and line.
+        /// The file and position.
         origin: Origin,
-        /// What the parser expected.
+        /// The parser's message.
         message: String,
     },
-    /// A key with a value that is not acceptable, or a key that doesn't exist.
+    /// A key is unknown or has an invalid value.
     #[error("{origin}: {key}: {problem}")]
     Key {
-        /// Where it was set.
+        /// Where the key was set.
         origin: Origin,
-        /// The key, with its stanza.
+        /// The key, prefixed with its stanza.
         key: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// Something that is needed was set nowhere.
+    /// A required setting is missing.
     #[error("{key}: {problem}")]
     Missing {
-        /// The key, with its stanza.
+        /// The key, prefixed with its stanza.
         key: &'static str,
-        /// What is needed.
+        /// A description of what to set.
         problem: &'static str,
     },
 }

@@ -1,6 +1,6 @@
-//! Addresses that are found when the node starts: `{{ GetPrivateIP }}`, `{{ GetInterfaceIP "eth0" }}`
-//! and the like in place of an IP address, in the language that Vault's users know (go-sockaddr). What
-//! isn't understood of it is an error. It looks at this machine's interfaces and asks nobody.
+//! Resolves go-sockaddr templates in addresses at startup, such as `{{ GetPrivateIP }}` or `{{
+//! GetInterfaceIP "eth0" }}`. Templates use only the local network interfaces. Unsupported syntax
+//! is an error.
 
 mod filter;
 
@@ -13,31 +13,30 @@ use self::filter::{UP, filter, is_private};
 use super::units::{HostPort, parse_listen_address};
 use super::values::{Value, as_string};
 
-/// What functions that look for an address begin with.
+/// The pipeline that the `GetPrivate*` and `GetPublic*` functions start with.
 const REACHABLE: &str =
     r#"include "flags" "forwardable" | include "flags" "up" | sort "default,type,size""#;
 
-const KNOWN: &str = "write an IP address, {{ GetPrivateIP }}, {{ GetPublicIP }} or \
-                     {{ GetInterfaceIP \"eth0\" }}";
+const KNOWN: &str = "use an IP address, {{ GetPrivateIP }}, {{ GetPublicIP }} or {{ GetInterfaceIP \"eth0\" }}";
 
-/// An address of this machine.
+/// One address of a local network interface.
 #[derive(Clone, Debug)]
 struct Interface {
     name: String,
-    /// The address, with the length of its network's prefix.
+    /// The address and its prefix length.
     at: IpNet,
-    /// The default route leaves by this interface.
+    /// Whether the default route uses this interface.
     default: bool,
-    /// As the system numbers them.
+    /// The kernel's `IFF_*` flags.
     flags: u32,
 }
 
-/// The text of an address, with what stands in double braces filled in.
+/// Reads an address string and expands its templates.
 pub fn as_address(value: &Value) -> Result<String, String> {
     fill(&as_string(value)?)
 }
 
-/// Reads an address to listen on. A host name is one of this machine's, and looked up once.
+/// Parses a listen address. A host name must refer to this machine, and is resolved once.
 pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let problem = match parse_listen_address(text) {
         Ok(address) => return Ok(address),
@@ -50,13 +49,13 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let mut found: Vec<SocketAddr> = found.map(Iterator::collect).unwrap_or_default();
     found.sort_by_key(SocketAddr::is_ipv6);
     let first = found.first().copied();
-    first.ok_or_else(|| format!("{problem}, and no host has this name"))
+    first.ok_or_else(|| format!("{problem}, and it could not be resolved as a host name"))
 }
 
-/// Fills what stands in double braces with an address.
+/// Replaces each `{{ ... }}` template in `text` with an IP address.
 ///
 /// # Errors
-/// The braces hold something that isn't known, or not exactly one address fits.
+/// A template is unsupported, or does not select exactly one address.
 pub fn fill(text: &str) -> Result<String, String> {
     if !text.contains("{{") {
         return Ok(text.to_owned());
@@ -64,11 +63,11 @@ pub fn fill(text: &str) -> Result<String, String> {
     fill_from(text, &of_this_machine()?)
 }
 
-/// One interface after the other, in the order of the system.
+/// Returns the local addresses, ordered by interface index.
 fn of_this_machine() -> Result<Vec<Interface>, String> {
-    let mut all = if_addrs::get_if_addrs().map_err(|error| format!("no interfaces: {error}"))?;
+    let mut all = if_addrs::get_if_addrs().map_err(|error| format!("failed to list network interfaces: {error}"))?;
     all.sort_by_key(|one| one.index);
-    // Linux; elsewhere no interface goes before another, and all are up.
+    // This works only on Linux. Elsewhere, no interface is the default and all count as up.
     let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
     let default = routes.lines().find_map(|route| {
         let route: Vec<&str> = route.split_whitespace().collect();
@@ -99,7 +98,7 @@ fn fill_from(text: &str, interfaces: &[Interface]) -> Result<String, String> {
     let mut filled = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let Some((template, rest)) = part.split_once("}}") else {
-            return Err("has {{ without }}".into());
+            return Err("unterminated template: {{ without }}".into());
         };
         let found = evaluate(template, interfaces);
         match found.map_err(|problem| format!("{{{{{template}}}}}: {problem}"))? {
@@ -111,7 +110,7 @@ fn fill_from(text: &str, interfaces: &[Interface]) -> Result<String, String> {
     Ok(filled)
 }
 
-/// A function and what is made of its answer, with `|` between.
+/// Evaluates a template: a function followed by `|`-separated steps.
 fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     let mut steps = words(template)?;
     let function = steps.remove(0);
@@ -119,7 +118,7 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     let of_default = function == ["GetDefaultInterfaces"];
     let mut found = all.to_vec();
     found.retain(|one| one.default || !of_default);
-    // A list, until it is told what is wanted of it.
+    // The value is a list of interfaces until an `attr` or `join` step extracts the address.
     let mut is_address = false;
     for step in words(&meaning)?.iter().chain(&steps) {
         match step.as_slice() {
@@ -135,8 +134,8 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
         }
     }
     match found.as_slice() {
-        [] => Err("no address of this machine fits".into()),
-        _ if !is_address => Err("is a list: add | attr \"address\"".into()),
+        [] => Err("no local address matches".into()),
+        _ if !is_address => Err("the result is a list; append | attr \"address\"".into()),
         [one] => Ok(one.at.addr()),
         several => {
             let several: Vec<_> = several
@@ -144,7 +143,7 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
                 .map(|one| one.at.addr().to_string())
                 .collect();
             let several = several.join(", ");
-            Err(format!("one address is needed, and several fit: {several}"))
+            Err(format!("exactly one address is required, but several match: {several}"))
         }
     }
 }
@@ -153,7 +152,7 @@ fn unknown(step: &[&str]) -> String {
     format!("{:?} is not known: {KNOWN}", step.join(" "))
 }
 
-/// The words of each step; what stands in quotes is one.
+/// Splits a template into steps, and each step into words. A quoted string is one word.
 fn words(template: &str) -> Result<Vec<Vec<&str>>, String> {
     let (mut steps, mut step) = (Vec::new(), Vec::new());
     let mut rest = template.trim_start();
@@ -166,7 +165,7 @@ fn words(template: &str) -> Result<Vec<Vec<&str>>, String> {
             }
             '"' | '`' => {
                 let word = rest[1..].split_once(first);
-                word.ok_or("has a quote without end")?
+                word.ok_or("unterminated quote")?
             }
             _ => {
                 let end = rest.find(|c: char| c.is_whitespace() || c == '|');
@@ -180,7 +179,7 @@ fn words(template: &str) -> Result<Vec<Vec<&str>>, String> {
     Ok(steps)
 }
 
-/// The steps that a function stands for.
+/// Returns the pipeline that a built-in function expands to.
 fn meaning(function: &[&str]) -> Option<String> {
     Some(match function {
         ["GetAllInterfaces" | "GetDefaultInterfaces"] => r#"include "type" "ip""#.to_owned(),
@@ -188,7 +187,7 @@ fn meaning(function: &[&str]) -> Option<String> {
         ["GetPublicInterfaces"] => format!(r#"{REACHABLE} | exclude "rfc" "6890""#),
         ["GetPrivateIP"] => format!(r#"{REACHABLE} | include "rfc" "6890" | attr "address""#),
         ["GetPublicIP"] => format!(r#"{REACHABLE} | exclude "rfc" "6890" | attr "address""#),
-        // Of the loopback interface, too, for which Vault and OpenBao find none.
+        // Unlike in Vault and OpenBao, this also works for the loopback interface.
         ["GetInterfaceIP", name] => format!(
             r#"include "name" "^{name}$" | exclude "flags" "link-local unicast" | sort "type,size" | attr "address""#
         ),
@@ -196,12 +195,12 @@ fn meaning(function: &[&str]) -> Option<String> {
     })
 }
 
-/// What a step makes of a list.
+/// Applies one pipeline step to a list of interfaces.
 fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, String> {
     let misfit = |count: &str| format!("{:?}: {count} is no number that fits", step.join(" "));
     match step {
         ["include", what, values] => {
-            // Networks may be several, with | between: what lies in the first comes first.
+            // Networks may be `|`-separated. Matches of the first one come first.
             let parts = match *what {
                 "network" | "rfc" | "rfcs" | "RFC" => usize::MAX,
                 _ => 1,
@@ -217,7 +216,7 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
             let unwanted = filter(what, value)?;
             list.retain(|one| !unwanted(one));
         }
-        // The first key counts most: it sorts last, and leaves what is equal in its order.
+        // Apply stable sorts in reverse order, so that the first key has priority.
         ["sort", keys] => {
             for key in keys.rsplit(',') {
                 sort(&mut list, key.trim())?;
@@ -228,7 +227,7 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
         ["limit", count] => list.truncate(count.parse().map_err(|_| misfit(count))?),
         ["offset", count] => {
             let offset: isize = count.parse().map_err(|_| misfit(count))?;
-            // A negative one counts from the end.
+            // A negative offset counts from the end.
             let from = match offset {
                 0.. => Some(offset.unsigned_abs()).filter(|from| *from <= list.len()),
                 _ => list.len().checked_sub(offset.unsigned_abs()),
@@ -240,7 +239,7 @@ fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, Stri
     Ok(list)
 }
 
-/// Sorts by one key; `-` before it turns the order round.
+/// Sorts by one key. A `-` prefix reverses the order.
 fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
     let (name, is_turned) = match key.strip_prefix('-') {
         Some(name) => (name, true),
@@ -251,15 +250,15 @@ fn sort(list: &mut [Interface], key: &str) -> Result<(), String> {
         "address" => |a, b| a.at.addr().cmp(&b.at.addr()),
         "default" => |a, b| b.default.cmp(&a.default),
         "name" => |a, b| a.name.cmp(&b.name),
-        // An interface has none.
+        // Interfaces have no port.
         "port" => |_, _| Ordering::Equal,
         "private" => |a, b| is_private(b).cmp(&is_private(a)),
         // The largest network first.
         "size" => |a, b| a.at.prefix_len().cmp(&b.at.prefix_len()),
         "type" => |a, b| a.at.addr().is_ipv6().cmp(&b.at.addr().is_ipv6()),
-        _ => return Err(format!("sort {key:?} is not known")),
+        _ => return Err(format!("sort {key:?} is not supported")),
     };
-    // In these the two families can't be compared: IPv4 stays first.
+    // These keys are not comparable across address families, so IPv4 always comes first.
     let is_by_family = matches!(name, "address" | "size");
     list.sort_by(|a, b| {
         let order = if is_turned {
@@ -288,7 +287,7 @@ mod tests {
         }
     }
 
-    /// In the order of the system.
+    /// Returns test interfaces, ordered by index.
     fn machine() -> Vec<Interface> {
         [
             ("lo", "127.0.0.1/8"),
@@ -318,14 +317,14 @@ mod tests {
             let filled = fill_from(text, &machine());
             assert_eq!(filled.as_deref(), Ok(expected), "{text}");
         }
-        // The loopback interface of whatever machine this is.
+        // Uses the real loopback interface.
         assert_eq!(
             fill("{{ GetInterfaceIP \"lo\" }}").as_deref(),
             Ok("127.0.0.1")
         );
     }
 
-    /// The first of a list shows what its last step has done.
+    /// Checks each step through the first address of its result.
     #[test]
     fn every_step_of_a_list_counts() {
         for (steps, expected) in [
@@ -381,37 +380,37 @@ mod tests {
     #[test]
     fn what_is_not_understood_is_an_error() {
         for (template, expected) in [
-            ("GetInterfaceIP \"eth9\"", "no address of this machine fits"),
-            ("env \"HOME\"", "is not known: write an IP address"),
-            ("", "is not known"),
-            ("GetInterfaceIP \"lo", "a quote without end"),
+            ("GetInterfaceIP \"eth9\"", "no local address matches"),
+            ("env \"HOME\"", "is not supported; use an IP address"),
+            ("", "is not supported"),
+            ("GetInterfaceIP \"lo", "unterminated quote"),
             ("GetAllInterfaces", "is a list"),
-            ("GetPrivateIP | limit 1", "can't follow on an address"),
-            ("GetAllInterfaces | math \"address\" \"+1\"", "is not known"),
-            ("GetAllInterfaces | attr \"name\"", "is not known"),
-            ("GetAllInterfaces | limit", "is not known"),
-            ("GetAllInterfaces | limit many", "is no number that fits"),
+            ("GetPrivateIP | limit 1", "cannot be applied to a single address"),
+            ("GetAllInterfaces | math \"address\" \"+1\"", "is not supported"),
+            ("GetAllInterfaces | attr \"name\"", "is not supported"),
+            ("GetAllInterfaces | limit", "is not supported"),
+            ("GetAllInterfaces | limit many", "is not a number in the valid range"),
             (
                 "GetAllInterfaces | limit 0 | attr \"address\"",
-                "no address",
+                "no local address",
             ),
-            ("GetAllInterfaces | offset 11", "is no number that fits"),
-            ("GetAllInterfaces | offset -11", "is no number that fits"),
+            ("GetAllInterfaces | offset 11", "is not a number in the valid range"),
+            ("GetAllInterfaces | offset -11", "is not a number in the valid range"),
             ("GetAllInterfaces | sort \"default,age\"", "sort \"age\""),
-            ("GetAllInterfaces | unique \"type\"", "is not known"),
+            ("GetAllInterfaces | unique \"type\"", "is not supported"),
             (
                 "GetAllInterfaces | join \"address\" \" \"",
-                "several fit: 127",
+                "several match: 127",
             ),
             (
                 "GetAllInterfaces | include \"name\" \"eth[0-9]\"",
-                "no filter",
+                "not a supported address filter",
             ),
-            ("GetAllInterfaces | include \"flags\" \"fast\"", "no filter"),
-            ("GetAllInterfaces | include \"rfc\" \"1\"", "no filter"),
+            ("GetAllInterfaces | include \"flags\" \"fast\"", "not a supported address filter"),
+            ("GetAllInterfaces | include \"rfc\" \"1\"", "not a supported address filter"),
             (
                 "GetAllInterfaces | exclude \"network\" \"::/0|10.0.0.0/8\"",
-                "no filter",
+                "not a supported address filter",
             ),
         ] {
             let text = format!("{{{{ {template} }}}}");

@@ -1,4 +1,5 @@
-//! The `listener` stanzas: `tcp`, with TLS unless it is switched off by name, and `unix`, without.
+//! Parses `listener` stanzas. A `tcp` listener uses TLS unless it is explicitly disabled, and a
+//! `unix` listener never does.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,7 +14,7 @@ use super::values::{Value, as_bool, as_string};
 use super::{ListenerConfig, ListenerTls, ProxyTrust, TlsFiles, TlsVersion, defaults, proxies};
 use crate::limits::EdgeLimits;
 
-/// A listener whose longest request time may still come from the top level.
+/// A parsed listener whose request timeout may still be inherited from the top-level default.
 #[derive(Debug)]
 pub struct ListenerDraft {
     listener: ListenerConfig,
@@ -21,16 +22,16 @@ pub struct ListenerDraft {
 }
 
 impl ListenerDraft {
-    /// Reads the keys of `listener "tcp"`, and leaves in the stanza those of the process itself.
+    /// Reads the shared keys of `listener "tcp"`, and leaves process-specific keys in `section`.
     ///
     /// # Errors
-    /// A key has a value that is no good, or one that is needed is missing.
+    /// A value is invalid, or a required key is missing.
     pub fn read_tcp(section: &mut Section) -> Result<Self, ConfigError> {
         Self::read_tcp_for(section, |_| false)
     }
 
-    /// The same for a process that stands beside its clients: a listener without a certificate is plain text
-    /// where it leaves no machine.
+    /// Like [`Self::read_tcp`], for a process that runs next to its clients: a loopback listener
+    /// without a certificate defaults to plaintext.
     ///
     /// # Errors
     /// See [`Self::read_tcp`].
@@ -49,7 +50,7 @@ impl ListenerDraft {
         Self::read(section, ListenAddress::Tcp(address), tls, proxies)
     }
 
-    /// The same for `listener "unix"`.
+    /// Reads the shared keys of `listener "unix"`.
     ///
     /// # Errors
     /// See [`Self::read_tcp`].
@@ -58,7 +59,7 @@ impl ListenerDraft {
         if let Some(set) = section.parse("tls_disable", as_bool)?
             && !set.value
         {
-            let text = "is false and means nothing: a socket is plain text, and leaves no machine";
+            let text = "false has no effect: a Unix socket is local and never uses TLS";
             section.warn(&set.origin, "tls_disable", text);
         }
         Self::read(
@@ -69,7 +70,7 @@ impl ListenerDraft {
         )
     }
 
-    /// What both kinds have.
+    /// Reads the keys that TCP and Unix listeners share.
     fn read(
         section: &mut Section,
         address: ListenAddress,
@@ -91,7 +92,7 @@ impl ListenerDraft {
         })
     }
 
-    /// The listener, with this for its longest request time if it has none of its own.
+    /// Returns the listener, applying `default_request_duration` unless it sets its own.
     pub fn build(self, default_request_duration: Option<Duration>) -> ListenerConfig {
         let mut listener = self.listener;
         if let (false, Some(duration)) = (self.request_duration_is_set, default_request_duration) {
@@ -119,7 +120,7 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
     let reload = section.duration("tls_reload_interval")?;
     if disabled {
         if let Some(set) = cert.as_ref().or(key.as_ref()).or(client_ca.as_ref()) {
-            let text = "is true: the certificate files mean nothing";
+            let text = "is true, so the certificate files are ignored";
             section.warn(&set.origin, "tls_disable", text);
         }
         return Ok(ListenerTls::Disabled);
@@ -127,12 +128,11 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
     if may_be_plain && cert.is_none() && key.is_none() && client_ca.is_none() {
         return Ok(ListenerTls::Disabled);
     }
-    let needed = "is needed; without TLS say tls_disable = true";
+    let needed = "is required; to run without TLS, set tls_disable = true";
     let cert = cert.ok_or_else(|| section.error("tls_cert_file", needed))?;
     let key = key.ok_or_else(|| section.error("tls_key_file", needed))?;
     if require && (not_asked || client_ca.is_none()) {
-        let problem = "needs tls_client_ca_file, and clients that are asked: whose certificates are \
-                       good?";
+        let problem = "requires tls_client_ca_file, and cannot be combined with tls_disable_client_certs";
         return Err(section.error("tls_require_and_verify_client_cert", problem));
     }
     let mut files = TlsFiles::new(cert.value, key.value);
@@ -146,7 +146,7 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
         files.max_version = set.value;
     }
     if files.max_version < files.min_version {
-        return Err(section.error("tls_max_version", "is below tls_min_version"));
+        return Err(section.error("tls_max_version", "must not be lower than tls_min_version"));
     }
     if let Some(set) = reload {
         files.reload_interval = set.value;
@@ -158,13 +158,13 @@ fn tls_version(value: &Value) -> Result<TlsVersion, String> {
     match as_string(value)?.as_str() {
         "tls12" => Ok(TlsVersion::Tls12),
         "tls13" => Ok(TlsVersion::Tls13),
-        "tls10" | "tls11" => Err("TLS below 1.2 is not offered".into()),
+        "tls10" | "tls11" => Err("TLS versions below 1.2 are not supported".into()),
         other => Err(format!("{other:?} is not one of tls12, tls13")),
     }
 }
 
-/// The suites of TLS 1.2 that are asked for. Those that are never offered are left out, with a word, as
-/// long as one is left; those of TLS 1.3 can't be chosen, as with Vault and OpenBao.
+/// Reads the TLS 1.2 cipher suites. Unsupported names are skipped with a warning, unless none would
+/// remain. As in Vault and OpenBao, TLS 1.3 suites are not configurable.
 fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, ConfigError> {
     let key = "tls_cipher_suites";
     let Some(set) = section.parse(key, as_string)? else {
@@ -175,7 +175,7 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
     let (offered, others): (Vec<_>, Vec<_>) = names.partition(|name| is_offered(name));
     if offered.is_empty() {
         let problem = format!(
-            "none of these is offered; there are {}",
+            "none of these cipher suites is supported; choose from {}",
             offered_suites().join(", ")
         );
         return Err(section.error_at(set.origin, key, problem));
@@ -189,7 +189,7 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
 
 fn read_limits(section: &mut Section) -> Result<(EdgeLimits, bool), ConfigError> {
     let mut limits = EdgeLimits::default();
-    // Their tables keep them within what these types hold.
+    // The ranges in the key table guarantee that these casts do not truncate.
     if let Some(bytes) = section.lenient_number("max_request_size")? {
         limits.request_bytes_max = bytes as usize;
     }

@@ -1,6 +1,7 @@
-//! The reader of configurations: HCL or JSON files with the stanzas that Vault's users know, taken apart
-//! key by key into checked types. It knows the keys that every process has, listeners first of all; what
-//! else there is, each process says in tables of its own. Opens no socket.
+//! Parses Vault-style HCL and JSON configuration files into validated types.
+//!
+//! This module defines the settings that all processes share, mainly listeners. The server and the
+//! agent define the rest in their own key tables. It opens no sockets.
 
 mod address;
 mod ciphers;
@@ -35,91 +36,92 @@ pub use values::{Value, as_bool, as_duration, as_string};
 use crate::limits::{EdgeLimits, TLS_RELOAD_POLL_MS};
 use tenure_core::types::Cidrs;
 
-/// What a `listener` stanza says of any process.
+/// The settings of a `listener` stanza that the server and the agent share.
 #[derive(Clone, Debug)]
 pub struct ListenerConfig {
-    /// `address`, and for a socket who may connect.
+    /// `address` and, for a Unix socket, its ownership and mode.
     pub address: ListenAddress,
-    /// Certificate and key, or plain text by name.
+    /// The TLS settings.
     pub tls: ListenerTls,
-    /// `health_address`: a plain-text listener that serves health checks alone.
+    /// `health_address`: a plaintext listener that serves only health checks.
     pub health_address: Option<SocketAddr>,
     /// `max_request_size`, `max_request_duration`, `max_connections`, `max_connection_age`,
     /// `max_connection_idle`, `max_concurrent_streams`, `max_header_size`,
     /// `max_inflight_requests`, `handshake_timeout`, `drain_timeout`.
     pub limits: EdgeLimits,
-    /// `x_forwarded_for_…`, `proxy_protocol_…`.
+    /// The `x_forwarded_for_*` and `proxy_protocol_*` settings.
     pub proxies: ProxyTrust,
 }
 
-/// Whom a listener believes who its clients are. Nobody, unless it is told to.
+/// The proxies that a listener trusts to report client addresses. By default it trusts none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProxyTrust {
-    /// `x_forwarded_for_authorized_addrs` and what belongs to it.
+    /// `x_forwarded_for_authorized_addrs` and the related settings.
     pub forwarded_for: Option<ForwardedFor>,
     /// `proxy_protocol_behavior`, `proxy_protocol_authorized_addrs`.
     pub protocol: ProxyProtocol,
 }
 
-/// The proxies whose X-Forwarded-For names the client of a request.
+/// The settings for taking client addresses from `X-Forwarded-For`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForwardedFor {
-    /// `x_forwarded_for_authorized_addrs`: at least one network.
+    /// `x_forwarded_for_authorized_addrs`: the trusted proxies. Never empty.
     pub authorized: Cidrs,
-    /// `x_forwarded_for_hop_skips`: how many of the last addresses are those of further proxies.
+    /// `x_forwarded_for_hop_skips`: the number of trailing addresses that belong to other proxies.
     pub hop_skips: usize,
-    /// `x_forwarded_for_reject_not_present`: refuse requests without the header.
+    /// `x_forwarded_for_reject_not_present`: reject requests without the header.
     pub reject_not_present: bool,
-    /// `x_forwarded_for_reject_not_authorized`: refuse requests with the header from elsewhere.
+    /// `x_forwarded_for_reject_not_authorized`: reject requests with the header from untrusted
+    /// addresses.
     pub reject_not_authorized: bool,
 }
 
-/// `proxy_protocol_behavior`: what a connection may say about its client before anything else.
+/// `proxy_protocol_behavior`: whose PROXY protocol headers are trusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ProxyProtocol {
-    /// No header is read.
+    /// The PROXY protocol is disabled.
     #[default]
     Off,
-    /// `use_always`: whoever sends a header is believed.
+    /// `use_always`: trust the header from any address.
     UseAlways,
-    /// `allow_authorized`: these are believed, and what others say is passed over.
+    /// `allow_authorized`: trust the header from these addresses, and ignore it from others.
     AllowAuthorized(Cidrs),
-    /// `deny_unauthorized`: these are believed, and nobody else may connect.
+    /// `deny_unauthorized`: trust the header from these addresses, and reject other connections.
     DenyUnauthorized(Cidrs),
 }
 
-/// How a listener is protected.
+/// Whether a listener uses TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListenerTls {
-    /// TLS from files.
+    /// TLS with the given certificate files.
     Files(TlsFiles),
-    /// `tls_disable = true`: plain text, tokens readable by everyone on the path.
+    /// `tls_disable = true`: plaintext, so anyone on the network path can read tokens.
     Disabled,
 }
 
-/// The TLS files of a listener. All are PEM and are read again when they change.
+/// A listener's TLS settings. The files are in PEM format and are reloaded when they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// `tls_cert_file`: the server's certificate, then its intermediates.
+    /// `tls_cert_file`: the server's certificate, followed by its intermediates.
     pub cert_file: PathBuf,
-    /// `tls_key_file`: its private key.
+    /// `tls_key_file`: the certificate's private key.
     pub key_file: PathBuf,
-    /// `tls_client_ca_file`: certificates of clients are checked against these.
+    /// `tls_client_ca_file`: the CA certificates that verify client certificates.
     pub client_ca_file: Option<PathBuf>,
-    /// `tls_require_and_verify_client_cert`: refuse clients without one.
+    /// `tls_require_and_verify_client_cert`: reject clients without a certificate.
     pub require_client_cert: bool,
     /// `tls_min_version`: "tls12" (default) or "tls13".
     pub min_version: TlsVersion,
     /// `tls_max_version`: "tls12" or "tls13" (default).
     pub max_version: TlsVersion,
-    /// `tls_cipher_suites`: those of TLS 1.2, by their names. `None` for all that are offered.
+    /// `tls_cipher_suites`: the names of the TLS 1.2 suites. `None` enables all supported suites.
     pub cipher_suites: Option<Vec<String>>,
-    /// `tls_reload_interval`: how often the files are looked at.
+    /// `tls_reload_interval`: how often to check the files for changes.
     pub reload_interval: Duration,
 }
 
 impl TlsFiles {
-    /// Certificate and key, everything else at its default.
+    /// Creates default settings with the given certificate and key.
     pub fn new(cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> Self {
         Self {
             cert_file: cert_file.into(),
@@ -134,7 +136,7 @@ impl TlsFiles {
     }
 }
 
-/// A TLS version that is offered.
+/// A supported TLS version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TlsVersion {
     /// TLS 1.2.
@@ -143,32 +145,32 @@ pub enum TlsVersion {
     Tls13,
 }
 
-/// Logging.
+/// The logging settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `log_level`. Default info.
+    /// `log_level`. The default is `info`.
     pub level: LogLevel,
-    /// `log_format`. Default standard.
+    /// `log_format`. The default is `standard`.
     pub format: LogFormat,
 }
 
-/// How much is logged.
+/// The minimum severity to log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
-    /// Everything.
+    /// All messages.
     Trace,
-    /// Requests, too.
+    /// Debugging detail, including each request.
     Debug,
-    /// What operators want to know.
+    /// Normal operational events.
     Info,
-    /// What may need a look.
+    /// Conditions that may need attention.
     Warn,
-    /// What needs one.
+    /// Conditions that need attention.
     Error,
 }
 
 impl LogLevel {
-    /// Reads a name; Vault's spellings too.
+    /// Parses a level name, including Vault's aliases.
     pub fn parse(text: &str) -> Result<Self, String> {
         match text.to_ascii_lowercase().as_str() {
             "trace" => Ok(Self::Trace),
@@ -183,19 +185,19 @@ impl LogLevel {
     }
 }
 
-/// The shape of log lines.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// Text for people.
+    /// Human-readable text.
     Standard,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// Text as Vault's agent writes it: what `standard` means to an agent.
+    /// Vault Agent's text format. The agent uses it for `standard`.
     Agent,
 }
 
 impl LogFormat {
-    /// Reads a name.
+    /// Parses a format name.
     pub fn parse(text: &str) -> Result<Self, String> {
         match text.to_ascii_lowercase().as_str() {
             "standard" => Ok(Self::Standard),

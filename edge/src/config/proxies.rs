@@ -1,5 +1,5 @@
-//! The keys of a listener about proxies in front of it. Names and defaults are those of Vault and
-//! OpenBao; where they pass over a setting that can't work, it is an error here.
+//! Parses a listener's trusted proxy settings. Names and defaults match Vault and OpenBao, but a
+//! setting that cannot work is an error rather than ignored.
 
 use tenure_core::types::Cidrs;
 
@@ -45,7 +45,7 @@ fn protocol(section: &mut Section) -> Result<ProxyProtocol, ConfigError> {
     let named = |make: fn(Cidrs) -> ProxyProtocol| match addresses {
         Some(set) => Ok(make(set.value)),
         None => {
-            let problem = format!("needs {PROTOCOL_ADDRESSES}: which proxies are believed?");
+            let problem = format!("requires {PROTOCOL_ADDRESSES} to list the trusted proxies");
             Err(section.error_at(behavior.origin.clone(), BEHAVIOR, problem))
         }
     };
@@ -61,7 +61,8 @@ fn protocol(section: &mut Section) -> Result<ProxyProtocol, ConfigError> {
     }
 }
 
-/// Networks and addresses: a list, or one text with commas. At least one.
+/// Parses a non-empty list of addresses and CIDR blocks, given as a list or a comma-separated
+/// string.
 fn networks(value: &Value) -> Result<Cidrs, String> {
     let texts = match &value.kind {
         NodeKind::List(values, _) => values
@@ -73,7 +74,7 @@ fn networks(value: &Value) -> Result<Cidrs, String> {
     let texts = texts.iter().flat_map(|text| text.split(','));
     let networks = Cidrs::parse(texts).map_err(|error| error.to_string())?;
     if networks.is_empty() {
-        return Err("names nobody".into());
+        return Err("must contain at least one address".into());
     }
     Ok(networks)
 }
@@ -130,13 +131,13 @@ mod tests {
         for (bad, says) in [
             (
                 "proxy_protocol_behavior = \"allow_authorized\"",
-                "needs proxy_protocol_authorized_addrs",
+                "requires proxy_protocol_authorized_addrs",
             ),
             ("proxy_protocol_behavior = \"always\"", "not one of"),
-            ("x_forwarded_for_authorized_addrs = []", "names nobody"),
+            ("x_forwarded_for_authorized_addrs = []", "must contain at least one address"),
             (
                 "x_forwarded_for_authorized_addrs = \"balancer\"",
-                "not a network",
+                "invalid CIDR block",
             ),
             ("x_forwarded_for_hop_skips = -1", "not between"),
         ] {

@@ -1,5 +1,6 @@
-//! A stanza that is taken apart key by key; what is left at the end is a warning or an error, never
-//! nothing. Knows the shapes of values, not their meaning.
+//! Reads a stanza by consuming its keys one at a time. Any key left at the end produces a warning
+//! or an error, so nothing is silently ignored. This module checks the types of values, not their
+//! meaning.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use super::error::{ConfigError, Origin};
 use super::keys::{self, Foreign, Table, Takes};
 use super::values::{Value, as_bool, as_duration, as_integer, as_number, as_string};
 
-/// Of a stanza that wasn't told yet which keys it may hold.
+/// The placeholder table of a stanza before [`Section::with`] is called.
 const UNKNOWN: Table = Table {
     stanza: "",
     about: "",
@@ -19,12 +20,12 @@ const UNKNOWN: Table = Table {
     foreign: &[],
 };
 
-/// A value that was set, and where.
+/// A configured value and where it was set.
 #[derive(Clone, Debug)]
 pub struct Set<T> {
     /// The value.
     pub value: T,
-    /// Where it was set.
+    /// Where the value was set.
     pub origin: Origin,
 }
 
@@ -32,21 +33,21 @@ pub struct Set<T> {
 pub struct Section {
     file: Arc<Path>,
     at: Option<Position>,
-    /// `listener "tcp"`, or empty at the top level.
+    /// The stanza's name, such as `listener "tcp"`. Empty at the top level.
     name: String,
     items: Vec<Item>,
-    /// What it may hold.
+    /// The keys that the stanza may contain.
     table: &'static Table,
-    /// The keys that were asked for.
+    /// The keys that have been read so far.
     asked: Vec<&'static str>,
-    /// What was read and is worth a word.
+    /// Warnings collected while reading.
     warnings: Vec<String>,
-    /// Names behind its type that nobody took.
+    /// Block labels after the type that have not been consumed.
     labels: Vec<Word>,
 }
 
 impl Section {
-    /// The top level of a file, and which keys it may hold.
+    /// Creates the top-level section of a file, with the keys that it may contain.
     pub fn top(file: Arc<Path>, document: Document, table: &'static Table) -> Self {
         Self {
             file,
@@ -60,18 +61,19 @@ impl Section {
         }
     }
 
-    /// Says which keys the stanza may hold, before they are asked for.
+    /// Sets the keys that the stanza may contain. Call it before reading any.
     pub fn with(mut self, table: &'static Table) -> Self {
         self.table = table;
         self
     }
 
-    /// Notes that a key was asked for: what isn't in the table isn't documented.
+    /// Records that a key was read. It must be in the table, because the docs are generated from
+    /// it.
     fn ask(&mut self, name: &str) {
         let key = self.table.key(name);
         debug_assert!(
             key.is_some(),
-            "{name} isn't in the table of {:?}",
+            "{name} is missing from the key table of {:?}",
             self.table.stanza
         );
         self.asked.extend(key.map(|key| key.name));
@@ -84,7 +86,7 @@ impl Section {
         }
     }
 
-    /// Where the stanza begins.
+    /// Returns the position at which the stanza starts.
     pub fn origin(&self) -> Origin {
         self.at(self.at)
     }
@@ -96,7 +98,7 @@ impl Section {
         }
     }
 
-    /// An error about a key that was set there.
+    /// Creates an error for a key that was set at `origin`.
     pub fn error_at(&self, origin: Origin, key: &str, problem: impl Into<String>) -> ConfigError {
         ConfigError::Key {
             origin,
@@ -105,18 +107,19 @@ impl Section {
         }
     }
 
-    /// An error about the stanza as a whole.
+    /// Creates an error for `key` at the stanza's position.
     pub fn error(&self, key: &str, problem: impl Into<String>) -> ConfigError {
         self.error_at(self.origin(), key, problem)
     }
 
-    /// Notes something about a value that is worth a word.
+    /// Records a warning about a key that was set at `origin`.
     pub fn warn(&mut self, origin: &Origin, key: &str, text: &str) {
         let key = self.full_key(key);
         self.warnings.push(format!("{origin}: {key}: {text}"));
     }
 
-    /// Keys are known in any case, as by Vault and OpenBao.
+    /// Removes and returns all items with this key. As in Vault and OpenBao, keys are
+    /// case-insensitive.
     fn take_all(&mut self, key: &str) -> Vec<Item> {
         let (taken, left) = std::mem::take(&mut self.items)
             .into_iter()
@@ -125,27 +128,27 @@ impl Section {
         taken
     }
 
-    /// Takes a number within the bounds of its table.
+    /// Consumes a number and checks it against the table's range.
     pub fn number(&mut self, key: &str) -> Result<Option<u64>, ConfigError> {
         let bounds = self.table.key(key).map(|key| key.takes);
         let read = |value: &Value| match bounds {
             Some(Takes::Number(min, max)) => as_number(value, min, max),
-            _ => Err("takes no number".to_owned()),
+            _ => Err("is not a numeric setting".to_owned()),
         };
         Ok(self.parse(key, read)?.map(|set| set.value))
     }
 
-    /// Takes a duration within the bounds of its table.
+    /// Consumes a duration and checks it against the table's range.
     pub fn duration(&mut self, key: &str) -> Result<Option<Set<Duration>>, ConfigError> {
         let bounds = self.table.key(key).map(|key| key.takes);
         self.parse(key, |value| match bounds {
             Some(Takes::Duration(min, max)) => as_duration(value, min, max),
-            _ => Err("takes no duration".to_owned()),
+            _ => Err("is not a duration setting".to_owned()),
         })
     }
 
-    /// Takes a duration that Vault knows, too: there zero stands for the default, and none is too long.
-    /// What is above the bound of the table is taken for the bound.
+    /// Consumes a duration with Vault's semantics: zero means the default, and no value is too
+    /// large. A value above the table's maximum is clamped with a warning.
     pub fn lenient_duration(&mut self, key: &str) -> Result<Option<Set<Duration>>, ConfigError> {
         let Some(Takes::Duration(min, max)) = self.table.key(key).map(|key| key.takes) else {
             return self.duration(key);
@@ -155,22 +158,23 @@ impl Section {
             return Ok(None);
         };
         if set.value.is_zero() {
-            self.warn(&set.origin, key, "0 stands for the default");
+            self.warn(&set.origin, key, "0 selects the default");
             return Ok(None);
         }
         if set.value < min {
-            let problem = format!("is less than {}", keys::duration(min));
+            let problem = format!("must be at least {}", keys::duration(min));
             return Err(self.error_at(set.origin, key, problem));
         }
         if set.value > max {
-            let text = format!("is taken for {}, which is the most", keys::duration(max));
+            let text = format!("exceeds the maximum; using {}", keys::duration(max));
             self.warn(&set.origin, key, &text);
             set.value = max;
         }
         Ok(Some(set))
     }
 
-    /// The same for a number, of which a negative one stands for no limit.
+    /// Like [`Self::lenient_duration`], for a number. A negative value, which is unlimited in
+    /// Vault, selects the maximum.
     pub fn lenient_number(&mut self, key: &str) -> Result<Option<u64>, ConfigError> {
         let Some(Takes::Number(min, max)) = self.table.key(key).map(|key| key.takes) else {
             return self.number(key);
@@ -180,7 +184,7 @@ impl Section {
         };
         match u64::try_from(set.value) {
             Ok(0) => {
-                self.warn(&set.origin, key, "0 stands for the default");
+                self.warn(&set.origin, key, "0 selects the default");
                 Ok(None)
             }
             Ok(number) if (min..=max).contains(&number) => Ok(Some(number)),
@@ -189,20 +193,20 @@ impl Section {
                 Err(self.error_at(set.origin, key, problem))
             }
             _ => {
-                let text = format!("is taken for {max}, which is the most");
+                let text = format!("exceeds the maximum; using {max}");
                 self.warn(&set.origin, key, &text);
                 Ok(Some(max))
             }
         }
     }
 
-    /// Takes a flag; one that isn't set is false.
+    /// Consumes a boolean that defaults to false.
     pub fn flag(&mut self, key: &str) -> Result<bool, ConfigError> {
         Ok(self.parse(key, as_bool)?.is_some_and(|set| set.value))
     }
 
-    /// Takes a key, and reads its value. If it stands there more than once, the last one counts, as
-    /// with Vault and OpenBao.
+    /// Consumes a key and converts its value with `read`. As in Vault and OpenBao, the last
+    /// occurrence of a repeated key wins.
     pub fn parse<T>(
         &mut self,
         key: &str,
@@ -214,12 +218,12 @@ impl Section {
             return Ok(None);
         };
         for earlier in found {
-            let text = format!("is set again in line {}, which counts", item.key.at.line);
+            let text = format!("is overridden on line {}", item.key.at.line);
             self.warn(&self.at(Some(earlier.key.at)), key, &text);
         }
         let origin = self.at(Some(item.key.at));
         if !item.labels.is_empty() {
-            return Err(self.error_at(origin, key, "is a value: write key = value"));
+            return Err(self.error_at(origin, key, "is not a stanza; write key = value"));
         }
         if matches!(item.node.kind, NodeKind::Null) {
             return Ok(None);
@@ -230,8 +234,8 @@ impl Section {
         }
     }
 
-    /// Takes all stanzas of a name. Accepts `name "label" { }`, `name { }`, `name = { }`, and the JSON
-    /// forms `"name": {"label": {…}}`, `"name": [{"label": {…}}]`, `"name": {…}`.
+    /// Consumes all stanzas named `key`. Accepts `name "label" { }`, `name { }`, `name = { }`, and
+    /// the JSON forms `"name": {"label": {…}}`, `"name": [{"label": {…}}]` and `"name": {…}`.
     pub fn stanzas(
         &mut self,
         key: &str,
@@ -242,28 +246,29 @@ impl Section {
         Ok(found.map(lower).collect())
     }
 
-    /// Takes all stanzas that have a name, which is given as it stands there: `env_template "NAME" { }`.
+    /// Consumes all labelled stanzas named `key`, preserving the label's case, as in `env_template
+    /// "NAME" { }`.
     ///
     /// # Errors
-    /// It is no stanza, or has no name.
+    /// The value is not a stanza, or has no label.
     pub fn named(&mut self, key: &str) -> Result<Vec<(String, Section)>, ConfigError> {
         self.take_stanzas(key, true, false)
     }
 
-    /// Takes all stanzas of a name that have neither type nor name. Other than by [`Self::stanzas`], one that
-    /// holds nothing but stanzas is taken for what it is: `auto_auth { method { … } sink { … } }`.
+    /// Consumes all unlabelled stanzas named `key`. Unlike [`Self::stanzas`], it never treats
+    /// nested stanzas as JSON-style labels, so it suits `auto_auth { method { … } sink { … } }`.
     ///
     /// # Errors
-    /// It is no stanza.
+    /// The value is not a stanza.
     pub fn blocks(&mut self, key: &str) -> Result<Vec<Section>, ConfigError> {
         let found = self.take_stanzas(key, false, false)?.into_iter();
         Ok(found.map(|(_, section)| section).collect())
     }
 
-    /// The same for one that may stand there once.
+    /// Like [`Self::blocks`], for a stanza that may appear only once.
     ///
     /// # Errors
-    /// It is no stanza, or stands there again.
+    /// The value is not a stanza, or appears more than once.
     pub fn block(&mut self, key: &str) -> Result<Option<Section>, ConfigError> {
         let found = self.blocks(key)?;
         self.only(key, found.into_iter())
@@ -288,14 +293,14 @@ impl Section {
             let bare = item.labels.is_empty();
             let empty = matches!(&item.node.kind, NodeKind::Object(items, _) if items.is_empty());
             let problem = match labelled {
-                true => format!("needs a type, such as {key} \"…\" {{ … }}"),
+                true => format!("requires a type, such as {key} \"…\" {{ … }}"),
                 false => "must be a stanza: { … }".to_owned(),
             };
             let origin = self.at(Some(item.key.at));
             if labelled && bare && empty {
                 return Err(self.error_at(origin, key, problem));
             }
-            // Where HCL has names, JSON has objects in an object.
+            // JSON expresses labels as nested objects.
             let names = labelled || may_be_named && bare && holds_blocks_alone(&item.node);
             match item.into_blocks(usize::from(names)) {
                 Ok(blocks) => {
@@ -308,7 +313,7 @@ impl Section {
         Ok(out)
     }
 
-    /// Takes the name behind the type of this stanza, where it means something: `audit "file" "name" { }`.
+    /// Consumes the label after the stanza's type, such as `name` in `audit "file" "name" { }`.
     pub fn label(&mut self) -> Option<String> {
         match self.labels.is_empty() {
             true => None,
@@ -316,7 +321,7 @@ impl Section {
         }
     }
 
-    /// Takes a stanza that may stand there once.
+    /// Consumes a stanza that may appear only once.
     pub fn stanza(&mut self, key: &str) -> Result<Option<Section>, ConfigError> {
         let found = self.stanzas(key, false)?.into_iter();
         self.only(key, found.map(|(_, section)| section))
@@ -331,13 +336,13 @@ impl Section {
         match found.next() {
             None => Ok(first),
             Some(again) => {
-                let problem = format!("there is a {key} stanza before it");
+                let problem = format!("only one {key} stanza is allowed");
                 Err(self.error_at(again.origin(), key, problem))
             }
         }
     }
 
-    /// A stanza and its type, if it has one.
+    /// Converts a block to a section. Also returns its type label, or an empty string.
     fn section(&self, key: &str, labelled: bool, block: Block) -> (String, Section) {
         let mut labels = block.labels.into_iter();
         let kind = if labelled { labels.next() } else { None };
@@ -359,19 +364,20 @@ impl Section {
         (kind.unwrap_or_default(), section)
     }
 
-    /// Ends the stanza: what Vault knows is warned about or refused, all else is unknown.
+    /// Finishes reading the stanza. A leftover Vault key produces a warning or an error as the
+    /// table specifies, and any other key is an error.
     pub fn finish(self, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
         let asked = |key: &keys::Key| self.asked.contains(&key.name);
         debug_assert!(
             self.table.keys.iter().all(asked),
-            "a key of {:?} is documented and not read",
+            "a key of {:?} is documented but never read",
             self.table.stanza
         );
         for label in &self.labels {
             let (origin, name) = (self.at(Some(label.at)), &self.name);
             let text = &label.text;
             warnings.push(format!(
-                "{origin}: {name}: the name {text:?} is for people: it changes nothing"
+                "{origin}: {name}: the label {text:?} has no effect"
             ));
         }
         for item in &self.items {
@@ -401,7 +407,8 @@ impl Section {
     }
 }
 
-/// The elements of a list as items of their own, where each says its type: `[{"type": "file", …}]`.
+/// Splits a list such as `[{"type": "file", …}]` into one item per element, if every element has a
+/// `type`.
 fn apart(item: Item) -> Vec<Item> {
     let says_type = |node: &Node| match &node.kind {
         NodeKind::Object(items, _) => items.iter().any(is_type),
@@ -434,7 +441,7 @@ fn is_type(item: &Item) -> bool {
     item.key.text == "type" && matches!(item.node.kind, NodeKind::Text(_))
 }
 
-/// `listener { type = "tcp" … }` is `listener "tcp" { … }`.
+/// Rewrites `listener { type = "tcp" … }` as `listener "tcp" { … }`.
 fn name_by_type(item: &mut Item) {
     let NodeKind::Object(items, _) = &mut item.node.kind else {
         return;
@@ -447,7 +454,7 @@ fn name_by_type(item: &mut Item) {
     }
 }
 
-/// Whether it is an object, not empty, whose values are all objects.
+/// Returns whether `node` is a non-empty object whose values are all objects.
 fn holds_blocks_alone(node: &Node) -> bool {
     let NodeKind::Object(items, _) = &node.kind else {
         return false;

@@ -1,4 +1,4 @@
-//! Finds and reads the files of a configuration. Knows no key.
+//! Finds configuration files and parses their syntax.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use tenure_core::hcl::{self, Document};
 use super::error::{ConfigError, Origin};
 use crate::limits::FILE_BYTES_MAX;
 
-/// The files that these paths stand for, each once: a file itself, whatever its name is; of a
-/// directory the *.hcl and *.json files in the order of their names.
+/// Expands `paths` to a deduplicated list of files. A file is used whatever its name. A directory
+/// contributes its `*.hcl` and `*.json` files in name order.
 pub fn files_of(paths: &[PathBuf]) -> Result<Vec<PathBuf>, ConfigError> {
     let (mut files, mut known) = (Vec::new(), Vec::new());
     for path in paths {
         for file in files_at(path)? {
-            // A listener that is read twice couldn't listen.
+            // Skip duplicates: a listener that is defined twice would fail to bind.
             let real = std::fs::canonicalize(&file).map_err(|e| unreadable(&file, e))?;
             if !known.contains(&real) {
                 known.push(real);
@@ -48,7 +48,7 @@ fn files_at(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     if files.is_empty() {
         return Err(ConfigError::File {
             path: path.to_owned(),
-            problem: "the directory holds no .hcl or .json file".into(),
+            problem: "the directory contains no .hcl or .json file".into(),
         });
     }
     files.sort();
@@ -62,7 +62,7 @@ fn unreadable(path: &Path, source: std::io::Error) -> ConfigError {
     }
 }
 
-/// Reads and parses one file: JSON if it begins with `{`, else HCL.
+/// Reads and parses one file, as JSON if it starts with `{` and otherwise as HCL.
 pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
     let wrong = |problem: String| ConfigError::File {
         path: path.to_owned(),
@@ -72,22 +72,22 @@ pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
         .map_err(|e| unreadable(path, e))?
         .len();
     if size > FILE_BYTES_MAX {
-        return Err(wrong(format!("is larger than {FILE_BYTES_MAX} bytes")));
+        return Err(wrong(format!("the file is larger than {FILE_BYTES_MAX} bytes")));
     }
     let bytes = std::fs::read(path).map_err(|e| unreadable(path, e))?;
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        return Err(wrong("is UTF-16: save it as UTF-8".into()));
+        return Err(wrong("the file is UTF-16; save it as UTF-8".into()));
     }
     let text = String::from_utf8(bytes).map_err(|error| {
         let good = error.utf8_error().valid_up_to();
         let before = error.as_bytes().iter().take(good);
         let line = before.filter(|byte| **byte == b'\n').count() + 1;
-        wrong(format!("line {line} is not UTF-8: save the file as UTF-8"))
+        wrong(format!("line {line} is not valid UTF-8; save the file as UTF-8"))
     })?;
     parse(path, &text)
 }
 
-/// Parses a text; `path` stands for where it is from.
+/// Parses `text`. `path` is used only in error messages.
 pub fn parse(path: &Path, text: &str) -> Result<(Arc<Path>, Document), ConfigError> {
     let path: Arc<Path> = path.into();
     match hcl::read(text) {

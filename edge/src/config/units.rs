@@ -1,23 +1,23 @@
-//! The types of values: durations, addresses, names. Each is checked once, here. Never resolves a
-//! host name and never opens a file.
+//! Validated configuration values: durations, addresses and names. Parsing never resolves a host
+//! name or opens a file.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-/// Longest duration that any setting accepts: 100 years.
+/// The maximum duration of any setting: 100 years.
 const DURATION_MAX_SECONDS: u64 = 100 * 366 * 24 * 3600;
-/// Longest stable name of a node.
+/// The maximum length of a node name.
 const NODE_NAME_BYTES_MAX: usize = 128;
-/// Longest host name that DNS allows.
+/// The maximum length of a DNS host name.
 const HOST_CHARS_MAX: usize = 253;
 
-/// Reads a duration as Vault does: `90` (seconds), `60s`, `20m`, `10h`, `10d`, `1h30m`, `1.5h`,
+/// Parses a duration as Vault does: `90` (seconds), `60s`, `20m`, `10h`, `10d`, `1h30m`, `1.5h` or
 /// `250ms`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
     if text.is_empty() {
-        return Err("is empty; write a duration such as 90, 60s, 20m, 10h or 10d".into());
+        return Err("must not be empty; use a duration such as 90, 60s, 20m, 10h or 10d".into());
     }
     if text.starts_with('-') {
         return Err("must not be negative".into());
@@ -27,7 +27,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         Err(_) => sum_of_parts(text)?,
     };
     if nanos > u128::from(DURATION_MAX_SECONDS) * 1_000_000_000 {
-        return Err("is longer than 100 years".into());
+        return Err("must not exceed 100 years".into());
     }
     let seconds = (nanos / 1_000_000_000) as u64;
     Ok(Duration::new(seconds, (nanos % 1_000_000_000) as u32))
@@ -57,7 +57,7 @@ fn sum_of_parts(text: &str) -> Result<u128, String> {
             _ => return Err(bad()),
         };
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        // Twelve digits of any unit stay far inside the arithmetic, and far above the maximum.
+        // Twelve digits cannot overflow in any unit, and allow values far above the maximum.
         if whole.is_empty() || whole.len() > 12 || fraction.len() > 9 || number.ends_with('.') {
             return Err(bad());
         }
@@ -73,8 +73,8 @@ fn sum_of_parts(text: &str) -> Result<u128, String> {
     Ok(total)
 }
 
-/// Reads an address to listen on: `IP:port`, `[IPv6]:port`, `localhost:port` or `:port` (all
-/// addresses).
+/// Parses a listen address: `IP:port`, `[IPv6]:port`, `localhost:port`, or `:port` for all
+/// addresses.
 pub fn parse_listen_address(text: &str) -> Result<SocketAddr, String> {
     if let Some(port) = text.strip_prefix("localhost:") {
         return Ok(SocketAddr::from(([127, 0, 0, 1], port_number(port)?)));
@@ -91,12 +91,12 @@ pub fn parse_listen_address(text: &str) -> Result<SocketAddr, String> {
 
 fn port_number(text: &str) -> Result<u16, String> {
     if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(format!("{text:?} is not a port"));
+        return Err(format!("{text:?} is not a valid port"));
     }
-    text.parse().map_err(|_| format!("{text:?} is not a port"))
+    text.parse().map_err(|_| format!("{text:?} is not a valid port"))
 }
 
-/// A host (name or address) and a port that others reach us at.
+/// An advertised host name or IP address, and its port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HostPort {
     host: String,
@@ -104,15 +104,15 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// Checks and keeps a host and a port. IPv6 addresses come without brackets.
+    /// Validates a host and port. An IPv6 address must not have brackets.
     pub fn new(host: &str, port: u16) -> Result<Self, String> {
         if port == 0 {
-            return Err("port 0 can't be reached by others".into());
+            return Err("port 0 cannot be used in an advertised address".into());
         }
         let is_address = host.parse::<IpAddr>();
         if let Ok(address) = is_address {
             if address.is_unspecified() {
-                return Err(format!("{host} is no address that others can reach"));
+                return Err(format!("{host} is a wildcard address and cannot be advertised"));
             }
         } else if !is_host_name(host) {
             return Err(format!("{host:?} is not a host name or IP address"));
@@ -123,8 +123,8 @@ impl HostPort {
         })
     }
 
-    /// Reads `host:port`, `[IPv6]:port`, or the URL forms of Vault (`https://host:port`). Nodes speak
-    /// mutual TLS, whatever the scheme is.
+    /// Parses `host:port`, `[IPv6]:port`, or Vault's URL form `https://host:port`. The scheme is
+    /// ignored, because nodes always use mutual TLS.
     pub fn parse(text: &str, default_port: Option<u16>) -> Result<Self, String> {
         let authority = text
             .strip_prefix("https://")
@@ -140,7 +140,7 @@ impl HostPort {
         let (host, port) = if let Some(rest) = authority.strip_prefix('[') {
             let (host, tail) = rest
                 .split_once(']')
-                .ok_or_else(|| format!("{authority:?} lacks a ]"))?;
+                .ok_or_else(|| format!("{authority:?} is missing a closing ]"))?;
             if host.parse::<Ipv6Addr>().is_err() {
                 return Err(format!("{host:?} is not an IPv6 address"));
             }
@@ -152,7 +152,7 @@ impl HostPort {
         } else {
             match authority.rsplit_once(':') {
                 Some((host, _)) if host.contains(':') => {
-                    return Err(format!("{authority:?}: write an IPv6 address in brackets"));
+                    return Err(format!("{authority:?}: an IPv6 address must be in brackets"));
                 }
                 Some((host, port)) => (host, Some(port)),
                 None => (authority, None),
@@ -161,17 +161,17 @@ impl HostPort {
         let port = match (port, default_port) {
             (Some(port), _) => port_number(port)?,
             (None, Some(port)) => port,
-            (None, None) => return Err(format!("{authority:?} lacks a port")),
+            (None, None) => return Err(format!("{authority:?} is missing a port")),
         };
         Self::new(host, port)
     }
 
-    /// The host name or address, IPv6 without brackets.
+    /// Returns the host name or IP address, without brackets.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// The port.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -202,7 +202,7 @@ fn is_host_name(host: &str) -> bool {
         })
 }
 
-/// Where clients reach a node: scheme, host and port.
+/// The URL at which clients reach a node: scheme, host and port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ApiUrl {
     tls: bool,
@@ -210,12 +210,12 @@ pub struct ApiUrl {
 }
 
 impl ApiUrl {
-    /// Puts an address together.
+    /// Creates a URL from its parts.
     pub fn new(tls: bool, at: HostPort) -> Self {
         Self { tls, at }
     }
 
-    /// Reads `https://host:port` or `http://host:port`. Without a port it is the scheme's own.
+    /// Parses `https://host:port` or `http://host:port`. The port defaults to 443 or 80.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (tls, rest) = if let Some(rest) = text.strip_prefix("https://") {
             (true, rest)
@@ -226,18 +226,18 @@ impl ApiUrl {
         };
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         if rest.contains(['/', '?', '#', '@']) {
-            return Err("must be scheme, host and port alone".into());
+            return Err("must contain only a scheme, host and port".into());
         }
         let at = HostPort::parse_authority(rest, Some(if tls { 443 } else { 80 }))?;
         Ok(Self { tls, at })
     }
 
-    /// Host and port.
+    /// Returns the host and port.
     pub fn host_port(&self) -> &HostPort {
         &self.at
     }
 
-    /// Whether clients use TLS.
+    /// Returns whether the scheme is `https`.
     pub fn is_tls(&self) -> bool {
         self.tls
     }
@@ -250,23 +250,24 @@ impl fmt::Display for ApiUrl {
     }
 }
 
-/// The stable name of a node: the same after its data folder was lost.
+/// A node's stable name, which stays the same even if its data directory is lost.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NodeName(String);
 
 impl NodeName {
-    /// Any text without control characters and without spaces around it, at most 128 bytes.
+    /// Parses a name of 1 to 128 bytes, without control characters or surrounding whitespace.
     pub fn parse(text: &str) -> Result<Self, String> {
         let bare = text.trim() == text && !text.chars().any(char::is_control);
         if text.is_empty() || text.len() > NODE_NAME_BYTES_MAX || !bare {
             return Err(format!(
-                "{text:?} is not a name of 1 to {NODE_NAME_BYTES_MAX} bytes without spaces around it"
+                "{text:?} is not a valid name: it must be 1 to {NODE_NAME_BYTES_MAX} bytes, \
+                 without control characters or surrounding spaces"
             ));
         }
         Ok(Self(text.to_owned()))
     }
 
-    /// The name.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -1,4 +1,5 @@
-//! The shapes of values, as lenient as Vault is: numbers and flags in quotes, durations in either form.
+//! Converts syntax nodes to typed values. Like Vault, it accepts quoted numbers and booleans, and
+//! durations as numbers or strings.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use tenure_core::hcl::{self, Node, NodeKind, Scalar};
 
 use super::units::parse_duration;
 
-/// A value as it was written.
+/// An unconverted configuration value.
 pub type Value = Node;
 
 fn mismatch(wanted: &str, got: &Value) -> String {
@@ -18,21 +19,23 @@ fn mismatch(wanted: &str, got: &Value) -> String {
         NodeKind::List(..) => "a list",
         NodeKind::Object(..) => "a stanza",
     };
-    format!("must be {wanted}; this is {got}")
+    format!("must be {wanted}, but is {got}")
 }
 
-/// A string that is not empty. A number is taken for its digits, as by Vault and OpenBao.
+/// Converts to a non-empty string. As in Vault and OpenBao, a number is converted to its source
+/// text.
 pub fn as_string(value: &Value) -> Result<String, String> {
     match &value.kind {
-        NodeKind::Text(word) if word.text.is_empty() => Err("is empty".into()),
-        NodeKind::Text(word) if word.text.contains('\0') => Err("holds a NUL character".into()),
+        NodeKind::Text(word) if word.text.is_empty() => Err("must not be empty".into()),
+        NodeKind::Text(word) if word.text.contains('\0') => Err("must not contain a NUL character".into()),
         NodeKind::Text(word) => Ok(word.text.clone()),
         NodeKind::Number(digits) => Ok(digits.clone()),
         _ => Err(mismatch("a string", value)),
     }
 }
 
-/// `true`, `false`, and what Vault takes for them: "true", "True", "t", 1, "1", …
+/// Converts to a boolean, accepting Vault's spellings such as `"true"`, `"True"`, `"t"`, `1` and
+/// `"1"`.
 pub fn as_bool(value: &Value) -> Result<bool, String> {
     match &value.kind {
         NodeKind::Bool(value) => Ok(*value),
@@ -49,7 +52,7 @@ pub fn as_bool(value: &Value) -> Result<bool, String> {
     }
 }
 
-/// A whole number between two bounds, both included.
+/// Converts to an integer in `min..=max`.
 pub fn as_number(value: &Value, min: u64, max: u64) -> Result<u64, String> {
     let number = as_integer(value)?;
     match u64::try_from(number) {
@@ -58,7 +61,7 @@ pub fn as_number(value: &Value, min: u64, max: u64) -> Result<u64, String> {
     }
 }
 
-/// A whole number; quoted too, as Vault takes it.
+/// Converts to an integer. As in Vault, it may be quoted.
 pub fn as_integer(value: &Value) -> Result<i128, String> {
     let text = match &value.kind {
         NodeKind::Number(digits) => digits.as_str(),
@@ -71,7 +74,7 @@ pub fn as_integer(value: &Value) -> Result<i128, String> {
     }
 }
 
-/// A duration between two bounds, both included.
+/// Converts to a duration in `min..=max`.
 pub fn as_duration(value: &Value, min: Duration, max: Duration) -> Result<Duration, String> {
     let duration = match &value.kind {
         NodeKind::Number(digits) => match hcl::number(digits) {

@@ -1,5 +1,5 @@
-//! The listeners: what reaches this process from outside passes here, bounded, before anything
-//! looks at it. Decides nothing about tokens; knows no service but health.
+//! Client and health listeners. Every incoming request passes through their resource limits before
+//! any handler sees it. They make no authorization decisions.
 
 mod accept;
 mod conn;
@@ -37,37 +37,37 @@ use crate::telemetry::Metrics;
 use accept::Acceptor;
 use socket::Socket;
 
-/// Why a listener could not be opened.
+/// An error from opening a listener.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
-    /// The address can't be had.
-    #[error("listener {address}: {source}")]
+    /// The address could not be bound.
+    #[error("failed to listen on {address}: {source}")]
     Bind {
-        /// The address.
+        /// The listener's address.
         address: ListenAddress,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// Certificate and key can't be used.
+    /// The TLS certificate or key could not be loaded.
     #[error("listener {address}: {source}")]
     Tls {
-        /// The address.
+        /// The listener's address.
         address: ListenAddress,
-        /// What is wrong with them.
+        /// The underlying error.
         source: TlsError,
     },
 }
 
-/// Tells requests of those who operate the cluster, for whom places are kept on a full node. By default
-/// nobody is one.
+/// Recognizes operators' requests, which may use the reserved capacity of an overloaded node. The
+/// default recognizes none.
 #[derive(Clone, Default)]
 pub struct Operators(Option<Arc<IsOperators>>);
 
 type IsOperators = dyn Fn(&HeaderMap, &Extensions) -> bool + Send + Sync;
 
 impl Operators {
-    /// Those of whom `is_one` says so, by the headers and the connection of a request. It is asked only
-    /// on a full node, and must not wait.
+    /// Creates a matcher from a predicate on a request's headers and connection. The predicate is
+    /// called only when the node is at capacity, and must not block.
     pub fn new(is_one: impl Fn(&HeaderMap, &Extensions) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(is_one)))
     }
@@ -80,30 +80,30 @@ impl Operators {
 
 impl std::fmt::Debug for Operators {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Operators").finish_non_exhaustive()
+        f.debug_struct("OperatorMatcher").finish_non_exhaustive()
     }
 }
 
-/// What answers the requests of a listener: any HTTP service, in a box. So the layers around it and the
-/// protocols below it are compiled once, here, and not again for each process that listens.
+/// The service behind a listener. It is boxed so that the middleware and protocol code are compiled
+/// once, in this crate, rather than for each binary.
 pub type BoxedService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
-/// What the edge needs from the process.
+/// The dependencies that a listener needs from its process.
 #[derive(Clone, Debug)]
 pub struct Edge {
-    /// Where requests and connections are counted.
+    /// The request and connection metrics.
     pub metrics: Arc<Metrics>,
-    /// The methods that exist.
+    /// The known gRPC methods.
     pub methods: Arc<Methods>,
-    /// What the bodies of all calls may hold in memory.
+    /// The memory budget shared by all calls' bodies.
     pub bodies: BodyBudget,
-    /// For whom places are kept.
+    /// Recognizes requests that may use reserved capacity.
     pub operators: Operators,
-    /// How those who speak HTTP are told what was refused in gRPC.
+    /// Converts a gRPC status from the middleware to an error response for HTTP clients.
     pub refuse_http: fn(&Status) -> Response<Body>,
 }
 
-/// A client listener that is bound and not yet served.
+/// A client listener that is bound but not yet serving.
 #[derive(Debug)]
 pub struct ClientListener {
     socket: Socket,
@@ -114,7 +114,7 @@ pub struct ClientListener {
 }
 
 impl ClientListener {
-    /// Binds the address and loads the certificate, so that a mistake shows at start.
+    /// Binds the address and loads the certificate, so that errors surface at startup.
     pub async fn bind(config: &ListenerConfig) -> Result<Self, ListenError> {
         let tls = match &config.tls {
             ListenerTls::Disabled => None,
@@ -132,7 +132,8 @@ impl ClientListener {
         if tls.is_none() && address.tcp().is_some() {
             tracing::warn!(
                 %address,
-                "TLS IS OFF on this listener (tls_disable): whoever is on the path reads every token"
+                "TLS IS OFF on this listener (tls_disable): anyone on the network path can \
+                 read tokens"
             );
         }
         Ok(Self {
@@ -144,12 +145,13 @@ impl ClientListener {
         })
     }
 
-    /// Where it listens, the port resolved.
+    /// Returns the bound address, with the actual port.
     pub fn address(&self) -> &ListenAddress {
         &self.address
     }
 
-    /// The same listener once more, to be served by other limits while this one drains.
+    /// Duplicates the listener with new limits, so that it can keep accepting while this one
+    /// drains.
     pub fn again(&self, limits: EdgeLimits) -> std::io::Result<Self> {
         Ok(Self {
             socket: self.socket.again()?,
@@ -160,12 +162,12 @@ impl ClientListener {
         })
     }
 
-    /// The limits that it is served by.
+    /// Returns the listener's limits.
     pub fn limits(&self) -> &EdgeLimits {
         &self.limits
     }
 
-    /// Reloads its certificate (on SIGHUP); none in plain text.
+    /// Returns the handle that reloads the certificate on SIGHUP, or `None` without TLS.
     pub fn tls_reload(&self) -> Option<TlsReload> {
         self.tls.clone()
     }
@@ -179,11 +181,12 @@ async fn bind(address: &ListenAddress) -> Result<(Socket, ListenAddress), Listen
     })
 }
 
-/// Serves clients until `stop` is cancelled: then no new connection is accepted, the open ones get
-/// a GOAWAY, calls in flight have the drain time to end, and what is left is cut.
+/// Serves clients until `stop` is cancelled. It then stops accepting, sends GOAWAY on open
+/// connections, waits up to the drain timeout for in-flight calls, and closes the rest.
 ///
-/// The stack of `stack.rs` is put around `service`. When a deadline passes or a client goes away, the future of
-/// its call is dropped: what must not stop half-way has to run in a task of its own.
+/// `service` is wrapped in the middleware of `stack.rs`. A call's future is dropped when its
+/// deadline passes or its client disconnects, so work that must not be interrupted has to run in
+/// its own task.
 pub fn serve_clients(
     listener: ClientListener,
     service: BoxedService,
@@ -206,8 +209,8 @@ pub fn serve_clients(
     Box::pin(acceptor.run(stop))
 }
 
-/// A plain-text listener for `grpc.health.v1` and nothing else. (Orchestrators probe
-/// without TLS; there is nothing to read here but three yes-or-no answers.)
+/// A plaintext listener that serves only `grpc.health.v1`. Orchestrators probe without TLS, and the
+/// responses reveal only three serving statuses.
 #[derive(Debug)]
 pub struct HealthListener {
     socket: Socket,
@@ -221,14 +224,14 @@ impl HealthListener {
         Ok(Self { socket, address })
     }
 
-    /// Where it listens, the port resolved.
+    /// Returns the bound address, with the actual port.
     pub fn address(&self) -> &ListenAddress {
         &self.address
     }
 }
 
-/// Serves health checks, which is all that `health` may have, under small limits, until `stop` is
-/// cancelled.
+/// Serves health checks with small limits until `stop` is cancelled. `health` must expose nothing
+/// else.
 pub fn serve_health(
     listener: HealthListener,
     health: BoxedService,

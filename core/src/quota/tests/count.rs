@@ -143,7 +143,7 @@ impl Walk {
         }
     }
 
-    /// The records that a quota counts, by a look at all of them.
+    /// Counts the stored records that a quota covers, by scanning all of them.
     fn stored(&self, quota: usize) -> u64 {
         let covers = |path: &str| {
             let quota = QUOTAS[quota];
@@ -272,8 +272,8 @@ impl Walk {
         }
     }
 
-    /// A token with two uses takes a lease and revokes it with its last one: both ends of the
-    /// lease, by the token's and by the call, are in one transaction.
+    /// A token with two uses obtains a lease, and revokes it with its last use. One transaction
+    /// then removes the lease twice: explicitly, and because the token is exhausted.
     fn use_up(&mut self, parent: usize) {
         let parent = parent % self.tokens.len();
         let Some(id) = self.create(parent, None, Some(2)) else {
@@ -336,7 +336,8 @@ impl Walk {
         }
     }
 
-    /// Every quota that is done counting counts what is stored.
+    /// Asserts that each quota's count equals the stored records, or is at most that while it is
+    /// still scanning.
     fn check(&self) {
         for quota in 0..QUOTAS.len() {
             if let Some(read) = self.read(quota) {
@@ -354,9 +355,9 @@ impl Walk {
 proptest! {
     #![proptest_config(cases(100))]
 
-    /// Planted bugs: what a prefix tombstone's clean-up removes isn't given back; a lease that ends
-    /// twice in one transaction is given back twice; what is older than the quota and not seen yet
-    /// is given back. All caught.
+    /// Guards against three bugs: not subtracting what a prefix tombstone's cleanup removes,
+    /// subtracting a lease twice if one transaction removes it twice, and subtracting an older
+    /// record that the initial scan has not reached.
     #[test]
     fn counters_are_what_is_stored(seed: u64, steps in prop::collection::vec(step(), 1..120)) {
         let mut walk = Walk::new(seed);
@@ -370,7 +371,7 @@ proptest! {
             }
             walk.run(step);
             walk.check();
-            // Under a full quota nothing is made.
+            // Nothing is created under a full quota.
             for (quota, full) in full.iter().enumerate() {
                 if *full {
                     prop_assert!(walk.stored(quota) <= before[quota], "{:?}", step);
@@ -400,7 +401,7 @@ fn a_full_quota_refuses_and_its_siblings_do_not_notice() {
     assert_eq!(walk.grant(0, "a", TtlRequest::Default), "QUOTA_EXCEEDED");
     assert_eq!(walk.grant(0, "a/x", TtlRequest::Default), "QUOTA_EXCEEDED");
     assert_eq!(walk.grant(0, "ab", TtlRequest::Default), "OK");
-    // A larger one acts at once, and keeps its count.
+    // Raising the maximum applies immediately and keeps the count.
     walk.set(1, 3);
     assert!(!walk.read(1).unwrap().quota.counting);
     assert_eq!(walk.grant(0, "a", TtlRequest::Default), "OK");
@@ -422,7 +423,8 @@ fn tokens_count_by_the_path_that_made_them() {
     assert!(walk.create(0, None, None).is_some());
 }
 
-/// Grants under a quota rest on each other; one under none, and ends, don't.
+/// Grants under a quota depend on its creation counter but not its removal counter. Other grants
+/// depend on neither.
 #[test]
 fn only_grants_under_one_quota_contend() {
     let mut walk = Walk::new(3);

@@ -26,7 +26,8 @@ fn record(paths: &[&str], exempt: &[&str]) -> RateLimitsRecord {
     }
 }
 
-/// Planted bug: prefixes are compared as text. Caught: the exempt `a/b/free` covered `a/b/freer`.
+/// Guards against string prefix matching, under which the exempt `a/b/free` would cover
+/// `a/b/freer`.
 #[test]
 fn the_longest_path_of_whole_segments_decides() {
     let rules = RateRules::new(&record(
@@ -114,7 +115,7 @@ fn a_block_outlasts_the_interval() {
 proptest! {
     #![proptest_config(cases(300))]
 
-    /// A naive model keeps the time of every request that was served.
+    /// Compares the window with a straightforward model.
     #[test]
     fn windows_serve_as_the_model_says(
         rate in 1u32..5,
@@ -143,7 +144,7 @@ proptest! {
                 blocked = block_ms.map_or(0, |block| now + block);
                 prop_assert_eq!(verdict, Verdict::Refused(ends.max(blocked) - now));
             }
-            // What may be forgotten serves as a new one does.
+            // An expired window behaves like a new one.
             if window.is_over(now) {
                 prop_assert_eq!(window.take(&rule, now), Window::default().take(&rule, now));
             }

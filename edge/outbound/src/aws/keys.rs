@@ -1,6 +1,6 @@
-//! The keys of the node itself, found as AWS's own tools find them: in the environment, in the shared files, by the token of
-//! a web identity, from the pod's or the container's own service, from the machine's metadata (version 2). The first
-//! place that has any counts.
+//! Finds the node's own AWS credentials in the same order as the AWS SDKs: environment variables,
+//! shared files, a web identity token, the container credentials endpoint, and IMDSv2. The first
+//! source that has credentials wins.
 
 mod files;
 mod services;
@@ -10,18 +10,18 @@ use std::time::{Duration, SystemTime};
 use tenure_core::{outbound::AwsKeys, types::Secret};
 use tokio::sync::Mutex;
 
-/// Temporary keys are found anew so long before they end.
+/// How long before their expiry temporary credentials are refreshed.
 const RENEW_BEFORE: Duration = Duration::from_secs(5 * 60);
 
 type Lookup = dyn Fn(&str) -> Option<String> + Send + Sync;
 
-/// Finds keys, and remembers temporary ones.
+/// Finds AWS credentials and caches temporary ones.
 pub struct KeyFinder {
     env: Box<Lookup>,
     kept: Mutex<Option<Found>>,
 }
 
-/// Keys, and when they end.
+/// Credentials and their expiry time.
 #[derive(Clone)]
 pub(super) struct Found {
     keys: AwsKeys,
@@ -35,7 +35,7 @@ impl Default for KeyFinder {
 }
 
 impl KeyFinder {
-    /// One with this environment.
+    /// Creates a chain that reads environment variables through `env`.
     pub fn new(env: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Self {
         Self {
             env: Box::new(env),
@@ -43,10 +43,10 @@ impl KeyFinder {
         }
     }
 
-    /// The keys of the node.
+    /// Returns the node's credentials.
     ///
     /// # Errors
-    /// There are none, or the place that should have them doesn't answer. The text holds no secret.
+    /// No source has credentials, or a configured source fails. The message contains no secrets.
     pub async fn find(&self) -> Result<AwsKeys, String> {
         let mut kept = self.kept.lock().await;
         let is_fresh = |found: &&Found| {
@@ -58,7 +58,7 @@ impl KeyFinder {
         }
         let found = match self.look().await {
             Ok(found) => found,
-            // Those of before are good for some minutes more.
+            // If the refresh fails, use the cached credentials until they expire.
             Err(problem) => {
                 let is_good = |found: &&Found| {
                     let until = found.until;
@@ -72,7 +72,7 @@ impl KeyFinder {
         Ok(found.keys)
     }
 
-    /// The region that is set for AWS's tools.
+    /// Returns the region from the AWS environment variables or profile.
     pub async fn region(&self) -> Option<String> {
         let named = ["AWS_REGION", "AWS_DEFAULT_REGION"];
         match named.into_iter().find_map(|name| self.env(name)) {
@@ -96,13 +96,13 @@ impl KeyFinder {
         }
         self.of_machine().await.map_err(|problem| {
             format!(
-                "no AWS keys are found: neither in the environment, nor in AWS's files, nor those of a pod; the machine's \
-                 metadata: {problem}"
+                "no AWS credentials found in the environment, shared files, web identity or \
+                 container endpoint; instance metadata failed: {problem}"
             )
         })
     }
 
-    /// What is set, and not to nothing.
+    /// Returns an environment variable, treating an empty value as unset.
     fn env(&self, name: &str) -> Option<String> {
         (self.env)(name).filter(|value| !value.is_empty())
     }

@@ -1,4 +1,5 @@
-//! What proves to an auth method who holds keys of AWS: a request to STS, which is signed here and never sent there.
+//! Builds the login payload for the AWS auth method: an `sts:GetCallerIdentity` request that is
+//! signed here and that the server sends to STS.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +11,11 @@ use super::{AwsEndpoint, AwsKeys, query::FORM, signature};
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
-/// The data of a login at an auth method "aws", a JSON object. `region`: whose STS the server asks, or empty;
-/// `header_value`: what the server wants signed, or empty.
+/// Returns the JSON body of an AWS auth login. `region` selects the STS endpoint, and
+/// `header_value` is the `X-Vault-AWS-IAM-Server-ID` value to sign. Either may be empty.
 ///
 /// # Errors
-/// The request can't be signed.
+/// Fails if the request cannot be signed.
 pub fn login(
     keys: &AwsKeys,
     role: &str,

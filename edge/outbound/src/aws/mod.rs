@@ -1,4 +1,4 @@
-//! AWS's keys, wherever they are found, and the signatures that they make.
+//! AWS credential discovery and Signature Version 4 request signing.
 
 pub mod keys;
 mod login;
@@ -16,23 +16,23 @@ pub use login::login;
 pub use tenure_core::outbound::{AwsEndpoint, AwsKeys};
 use zeroize::Zeroizing;
 
-/// Who signs, as signatures name it where nobody else looks.
+/// The credential provider name that the signing library requires. It is not sent.
 const PROVIDER: &str = "tenure";
 
-/// The headers by which AWS knows who has sent a request, beside those that it has.
+/// Signs a POST request and returns the headers to add to it.
 ///
 /// # Errors
-/// The request can't be signed: it has no address.
+/// The endpoint URL is invalid, or signing fails.
 pub fn signature(
     keys: &AwsKeys,
     (service, endpoint): (&str, &AwsEndpoint),
     headers: &[(String, Zeroizing<String>)],
     body: &[u8],
 ) -> Result<Vec<(String, Zeroizing<String>)>, String> {
-    // Who signs takes an address for granted.
+    // The signing library assumes that the URL has a host.
     let uri = endpoint.url.parse::<Uri>().ok();
     if uri.is_none_or(|uri| uri.host().is_none_or(str::is_empty)) {
-        return Err("its address is no URL".to_owned());
+        return Err("the endpoint is not a valid URL".to_owned());
     }
     let token = keys.session_token.as_ref();
     let identity = Credentials::new(

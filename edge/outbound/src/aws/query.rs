@@ -1,28 +1,28 @@
-//! What is said to IAM and STS: parameters in a form, answers in XML.
+//! The AWS Query protocol of IAM and STS: form-encoded requests and XML responses.
 
 use tenure_core::{outbound::AwsValues, types::Secret};
 use zeroize::Zeroizing;
 
 use crate::https::Unanswered;
 
-/// The type of a form.
+/// The content type of a request.
 pub const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
 
-/// Why an action isn't done.
+/// An error from an AWS API call.
 #[derive(Debug)]
 pub enum Failed {
-    /// AWS says no.
+    /// AWS returned an error response.
     Refused {
-        /// Status of the answer.
+        /// The HTTP status.
         status: u16,
-        /// AWS's name for the reason.
+        /// The AWS error code.
         code: String,
-        /// The reason.
+        /// The AWS error message.
         message: String,
     },
-    /// It was never sent.
+    /// The request was never sent.
     Unsent(String),
-    /// It was sent, and there was no answer: it may be done.
+    /// The request may have been sent, but no usable response arrived. It may have taken effect.
     Lost(String),
 }
 
@@ -36,18 +36,18 @@ impl From<Unanswered> for Failed {
 }
 
 impl Failed {
-    /// Whether AWS had no time for it, and has done nothing.
+    /// Returns whether AWS throttled the request, which therefore had no effect.
     pub fn is_throttled(&self) -> bool {
         let codes = ["Throttling", "ThrottlingException", "RequestLimitExceeded"];
         matches!(self, Self::Refused { status: ..500, code, .. } if codes.contains(&code.as_str()))
     }
 
-    /// Whether it may be done all the same: something broke while AWS was at it, or on the way.
+    /// Returns whether the request may have taken effect despite the error.
     pub fn may_be_done(&self) -> bool {
         matches!(self, Self::Refused { status: 500.., .. } | Self::Lost(_))
     }
 
-    /// Whether everything else that is asked for by the same keys would fail now, too.
+    /// Returns whether other requests with the same credentials are likely to fail too.
     pub fn is_of_caller(&self) -> bool {
         let codes = [
             "ExpiredToken",
@@ -63,7 +63,7 @@ impl Failed {
         }
     }
 
-    /// The reason in words.
+    /// Converts the error to its message.
     pub fn into_problem(self) -> String {
         match self {
             Self::Refused { code, message, .. } => format!("{code}: {message}"),
@@ -72,7 +72,7 @@ impl Failed {
     }
 }
 
-/// Parameters as a form, with every byte escaped that could mean something.
+/// Form-encodes parameters, percent-encoding every value byte that is not unreserved.
 pub fn form<'p>(parameters: impl Iterator<Item = (&'p str, &'p str)>) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::new());
     for (name, value) in parameters {
@@ -91,10 +91,10 @@ pub fn form<'p>(parameters: impl Iterator<Item = (&'p str, &'p str)>) -> Zeroizi
     text
 }
 
-/// What an answer says. Its text is read by name, whatever stands around it.
+/// Parses an XML response into its leaf elements by name, ignoring their nesting.
 ///
 /// # Errors
-/// AWS says no, or what came isn't understood.
+/// AWS returned an error, or the response is not valid XML.
 pub fn read(status: u16, body: &[u8]) -> Result<AwsValues, Failed> {
     let text = std::str::from_utf8(body).unwrap_or_default();
     let parsed = roxmltree::Document::parse(text);
@@ -110,7 +110,7 @@ pub fn read(status: u16, body: &[u8]) -> Result<AwsValues, Failed> {
     let values = AwsValues::new(values.collect());
     match status {
         200 if parsed.is_ok() => Ok(values),
-        200 => Err(Failed::Lost("the answer isn't understood".to_owned())),
+        200 => Err(Failed::Lost("the response is not valid XML".to_owned())),
         status => Err(Failed::Refused {
             status,
             code: values.get("Code").unwrap_or("HTTP error").to_owned(),

@@ -1,17 +1,17 @@
-//! Which addresses `include` and `exclude` mean.
+//! The address filters of the go-sockaddr `include` and `exclude` steps.
 
 use ipnet::IpNet;
 
 use super::Interface;
 
-/// Flags of an interface, as the system numbers them.
+/// The kernel's `IFF_UP` flag. The next three are also `IFF_*` flags.
 pub(super) const UP: u32 = 0x1;
 const BROADCAST: u32 = 0x2;
 const LOOPBACK: u32 = 0x8;
 const POINT_TO_POINT: u32 = 0x10;
 
 const LINK_LOCAL: &[&str] = &["169.254.0.0/16", "fe80::/10"];
-/// Networks into which no router passes anything.
+/// Networks that routers do not forward to.
 const NOT_FORWARDED: &[&str] = &[
     "0.0.0.0/8",
     "127.0.0.0/8",
@@ -27,14 +27,14 @@ const NOT_FORWARDED: &[&str] = &[
     "fe80::/10",
 ];
 
-/// Signs of regular expressions that aren't understood.
+/// Regular expression metacharacters that are not supported inside a name pattern.
 const SIGNS: [char; 9] = ['*', '+', '?', '[', '(', '{', '\\', '^', '$'];
 
 pub(super) type Filter<'a> = Box<dyn Fn(&Interface) -> bool + 'a>;
 
-/// A filter by its name and its value.
+/// Builds a filter from a selector and its value.
 pub(super) fn filter<'a>(what: &str, value: &'a str) -> Result<Filter<'a>, String> {
-    let unknown = || format!("{what:?} {value:?} is no filter of addresses that is known");
+    let unknown = || format!("{what:?} {value:?} is not a supported address filter");
     Ok(match (what, value.to_ascii_lowercase().as_str()) {
         ("name", _) => {
             if value.split('|').any(|one| text_of(one).contains(SIGNS)) {
@@ -62,8 +62,8 @@ pub(super) fn filter<'a>(what: &str, value: &'a str) -> Result<Filter<'a>, Strin
     })
 }
 
-/// Those whose interface has all these flags, and those whose address is of one of these kinds: either is
-/// enough, as with Vault and OpenBao.
+/// Builds a `flags` filter. As in Vault and OpenBao, an address matches if its interface has all of
+/// the interface flags, or if it has any of the address properties.
 fn by_flags(names: &str) -> Option<Filter<'static>> {
     let mut flags = 0;
     let mut kinds: Vec<fn(&Interface) -> bool> = Vec::new();
@@ -87,7 +87,8 @@ fn by_flags(names: &str) -> Option<Filter<'static>> {
     }))
 }
 
-/// Whether a name fits, by what people use of regular expressions: a text, anchored or not, with dots.
+/// Matches a name against a minimal regular expression: literal text with optional anchors and `.`
+/// wildcards.
 fn fits(pattern: &str, name: &str) -> bool {
     let (text, name) = (text_of(pattern).as_bytes(), name.as_bytes());
     let Some(last) = name.len().checked_sub(text.len()) else {
@@ -101,7 +102,7 @@ fn fits(pattern: &str, name: &str) -> bool {
     })
 }
 
-/// A pattern without its anchors.
+/// Returns the pattern without its anchors.
 fn text_of(pattern: &str) -> &str {
     let text = pattern.strip_prefix('^').unwrap_or(pattern);
     text.strip_suffix('$').unwrap_or(text)
@@ -116,7 +117,7 @@ fn lies_in(networks: &[&str], one: &Interface) -> bool {
     networks.iter().any(|text| text.parse().is_ok_and(has))
 }
 
-/// The networks that an RFC sets apart.
+/// Returns the networks that an RFC reserves.
 fn networks_of(rfc: &str) -> Option<&'static [&'static str]> {
     Some(match rfc {
         "1918" => &["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"],

@@ -1,4 +1,4 @@
-//! The keys of `listener "tcp"`, and what other listeners have of them.
+//! The keys of `listener "tcp"`, including those shared with Unix listeners.
 
 use std::time::Duration;
 
@@ -14,19 +14,19 @@ const TLS_VERSION: Takes = Takes::Text("`tls12` or `tls13`");
 const MINUTE: Duration = Duration::from_secs(60);
 const TEN_MINUTES: Duration = Duration::from_secs(600);
 const MONTH: Duration = Duration::from_secs(30 * 86_400);
-const NO_FORWARDED_CERTIFICATES: &str = "client certificates are taken from connections alone";
-const NETWORKS: Takes = Takes::Text("addresses and networks: a list, or a string with commas");
-/// More proxies in a row than anybody has.
+const NO_FORWARDED_CERTIFICATES: &str = "client certificates are accepted only from the TLS connection";
+const NETWORKS: Takes = Takes::Text("IP addresses or CIDR blocks, as a list or a comma-separated string");
+/// Far more than any real proxy chain.
 const HOP_SKIPS_MAX: u64 = 100;
-const JSON_LIMITS: &str = "the limits of JSON bodies are fixed";
-const NO_CORS: &str = "web pages of other origins get no access";
-const NO_ACME: &str = "certificates come from files, which are read again when they change";
-const NO_SOCKET: &str = "it is for listener \"unix\"";
+const JSON_LIMITS: &str = "JSON body limits are not configurable";
+const NO_CORS: &str = "CORS is not supported";
+const NO_ACME: &str = "certificates are loaded from files, and reloaded when they change";
+const NO_SOCKET: &str = "it applies only to listener \"unix\"";
 
 /// `listener "tcp"`.
 pub const LISTENER: Table = Table {
     stanza: "listener \"tcp\"",
-    about: "Where clients are served. TLS is on unless `tls_disable` says otherwise.",
+    about: "A TCP listener for clients. TLS is enabled unless `tls_disable` is set.",
     keys: &joined::<Key, { TCP.len() + COMMON.len() }>(TCP, COMMON),
     foreign: &joined::<(&str, Foreign), { TCP_FOREIGN.len() + FOREIGN.len() }>(
         TCP_FOREIGN,
@@ -38,7 +38,7 @@ pub(super) const HEALTH_ADDRESS: Key = key(
     "health_address",
     ADDRESS,
     none,
-    "A plain-text listener that serves health checks alone.",
+    "Address of an additional plaintext listener that serves only health checks.",
 );
 
 const TCP: &[Key] = &[
@@ -46,174 +46,177 @@ const TCP: &[Key] = &[
         "address",
         ADDRESS,
         || "127.0.0.1:8200".into(),
-        "Where it listens.",
+        "Address to listen on.",
     ),
     HEALTH_ADDRESS,
     key(
         "x_forwarded_for_authorized_addrs",
         NETWORKS,
         none,
-        "Proxies whose `X-Forwarded-For` names the client of a request.",
+        "Proxies that are trusted to report the client's address in `X-Forwarded-For`.",
     ),
     key(
         "x_forwarded_for_hop_skips",
         Takes::Number(0, HOP_SKIPS_MAX),
         || "0".into(),
-        "How many of the last addresses in that header are those of further proxies.",
+        "Number of trailing addresses in `X-Forwarded-For` to skip, because they belong to \
+         other proxies.",
     ),
     key(
         "x_forwarded_for_reject_not_present",
         Takes::Flag,
         no,
-        "Refuses requests of those proxies without the header.",
+        "Reject requests from trusted proxies that have no `X-Forwarded-For` header.",
     ),
     key(
         "x_forwarded_for_reject_not_authorized",
         Takes::Flag,
         no,
-        "Refuses requests with the header from anybody else.",
+        "Reject requests with an `X-Forwarded-For` header from untrusted addresses.",
     ),
     key(
         "proxy_protocol_behavior",
         Takes::Text("`use_always`, `allow_authorized` or `deny_unauthorized`"),
         none,
-        "Whether a connection may begin with a PROXY header that names its client.",
+        "Accept a PROXY protocol header, which reports the client's address, at the start \
+         of a connection.",
     ),
     key(
         "proxy_protocol_authorized_addrs",
         NETWORKS,
         none,
-        "Proxies whose PROXY header is believed.",
+        "Proxies whose PROXY protocol header is trusted.",
     ),
     key(
         "tls_disable",
         Takes::Flag,
         no,
-        "Plain text: whoever is on the way reads tokens.",
+        "Disable TLS. Anyone on the network path can then read tokens.",
     ),
     key(
         "tls_cert_file",
         PATH,
-        || "needed, with TLS".into(),
-        "The certificate and its intermediates, in PEM.",
+        || "required with TLS".into(),
+        "PEM file with the server certificate and its intermediates.",
     ),
     key(
         "tls_key_file",
         PATH,
-        || "needed, with TLS".into(),
-        "Its private key.",
+        || "required with TLS".into(),
+        "PEM file with the certificate's private key.",
     ),
     key(
         "tls_client_ca_file",
         PATH,
         none,
-        "Certificates of clients are checked against these.",
+        "PEM file with the CA certificates that verify client certificates.",
     ),
     key(
         "tls_require_and_verify_client_cert",
         Takes::Flag,
         no,
-        "Clients without a certificate are refused.",
+        "Reject clients that do not present a valid certificate.",
     ),
     key(
         "tls_disable_client_certs",
         Takes::Flag,
         no,
-        "Clients aren't asked for certificates, whatever `tls_client_ca_file` says.",
+        "Do not request client certificates, even if `tls_client_ca_file` is set.",
     ),
     key(
         "tls_min_version",
         TLS_VERSION,
         || "tls12".into(),
-        "The oldest TLS version.",
+        "Minimum TLS version.",
     ),
     key(
         "tls_max_version",
         TLS_VERSION,
         || "tls13".into(),
-        "The newest TLS version.",
+        "Maximum TLS version.",
     ),
     key(
         "tls_cipher_suites",
-        Takes::Text("names, with commas between them"),
-        || "all that are strong".into(),
-        "Cipher suites of TLS 1.2. Those without forward secrecy or authenticated encryption are never offered.",
+        Takes::Text("comma-separated names"),
+        || "all supported suites".into(),
+        "TLS 1.2 cipher suites. Suites without forward secrecy or authenticated encryption \
+         are not supported.",
     ),
     key(
         "tls_reload_interval",
         Takes::Duration(SECOND, HOUR),
         || duration(Duration::from_millis(TLS_RELOAD_POLL_MS)),
-        "How often these files are looked at: new ones are used without a restart.",
+        "Interval between checks for changed TLS files. Changes apply without a restart.",
     ),
 ];
 
-/// What both kinds of listeners have.
+/// The keys that TCP and Unix listeners share.
 pub(super) const COMMON: &[Key] = &[
     key(
         "max_request_size",
         Takes::Number(1 << 10, limits::REQUEST_BYTES_CEILING as u64),
         || edge().request_bytes_max.to_string(),
-        "Most bytes of a request. More than the bound is taken for the bound.",
+        "Maximum size of a request in bytes. Values above the range are clamped.",
     ),
     key(
         "max_request_duration",
         REQUEST_DURATION,
         || "`default_max_request_duration`".into(),
-        "Longest time of a request.",
+        "Maximum duration of a request.",
     ),
     key(
         "max_connections",
         Takes::Number(1, limits::CONNECTIONS_CEILING as u64),
         || edge().connections_max.to_string(),
-        "Most connections at once.",
+        "Maximum number of concurrent connections.",
     ),
     key(
         "max_connection_age",
         Takes::Duration(SECOND, MONTH),
         || duration(edge().connection_age_max),
-        "A connection is asked to end after so long.",
+        "Age at which a connection starts to close gracefully.",
     ),
     key(
         "max_connection_age_grace",
         Takes::Duration(SECOND, HOUR),
         || duration(edge().connection_age_grace),
-        "And is cut so long after that.",
+        "Time after `max_connection_age` at which the connection is closed forcibly.",
     ),
     key(
         "max_connection_idle",
         Takes::Duration(SECOND, DAY),
         || duration(edge().connection_idle_max),
-        "A connection without calls ends after so long.",
+        "Idle time after which a connection is closed.",
     ),
     key(
         "max_concurrent_streams",
         Takes::Number(1, limits::CONCURRENT_STREAMS_CEILING as u64),
         || edge().concurrent_streams_max.to_string(),
-        "Most calls at once on one connection.",
+        "Maximum number of concurrent calls on one connection.",
     ),
     key(
         "max_inflight_requests",
         Takes::Number(1, limits::INFLIGHT_REQUESTS_CEILING as u64),
         || edge().inflight_requests_max.to_string(),
-        "Most requests that are worked on at once.",
+        "Maximum number of requests in progress at once.",
     ),
     key(
         "max_header_size",
         Takes::Number(4 << 10, limits::HEADER_BYTES_CEILING as u64),
         || edge().header_bytes_max.to_string(),
-        "Most bytes of the headers of a request.",
+        "Maximum size of a request's headers in bytes.",
     ),
     key(
         "handshake_timeout",
         Takes::Duration(SECOND, MINUTE),
         || duration(edge().handshake_max),
-        "Longest time to a finished handshake.",
+        "Time allowed to complete the handshake.",
     ),
     key(
         "drain_timeout",
         Takes::Duration(Duration::ZERO, TEN_MINUTES),
         || duration(edge().drain_max),
-        "When the server stops, calls have so long to end.",
+        "Time that in-flight calls have to finish on shutdown.",
     ),
 ];
 
@@ -223,7 +226,7 @@ const TCP_FOREIGN: ForeignKeys = &[
     ("socket_group", Ignored(NO_SOCKET)),
 ];
 
-/// What Vault and OpenBao know in both kinds, and Tenure has no use for.
+/// Vault and OpenBao keys that neither kind of listener supports.
 pub(super) const FOREIGN: ForeignKeys = &[
     (
         "tls_prefer_server_cipher_suites",
@@ -231,15 +234,15 @@ pub(super) const FOREIGN: ForeignKeys = &[
     ),
     (
         "tls_key_exchange_preferences",
-        Ignored("the strongest that both sides know is used"),
+        Ignored("the strongest key exchange that both sides support is used"),
     ),
     (
         "tls_auto_reload",
-        Ignored("new certificates are always taken: see tls_reload_interval"),
+        Ignored("certificates are always reloaded; see tls_reload_interval"),
     ),
     (
         "tls_auto_reload_interval",
-        Ignored("set tls_reload_interval"),
+        Ignored("use tls_reload_interval instead"),
     ),
     ("tls_acme_domains", Refused(NO_ACME)),
     ("tls_acme_ca_directory", Ignored(NO_ACME)),
@@ -260,20 +263,20 @@ pub(super) const FOREIGN: ForeignKeys = &[
         "x_forwarded_for_client_cert_header_decoders",
         Refused(NO_FORWARDED_CERTIFICATES),
     ),
-    ("http_idle_timeout", Ignored("set max_connection_idle")),
-    ("http_read_header_timeout", Ignored("set handshake_timeout")),
-    ("http_read_timeout", Ignored("set max_request_duration")),
-    ("http_write_timeout", Ignored("set max_request_duration")),
+    ("http_idle_timeout", Ignored("use max_connection_idle instead")),
+    ("http_read_header_timeout", Ignored("use handshake_timeout instead")),
+    ("http_read_timeout", Ignored("use max_request_duration instead")),
+    ("http_write_timeout", Ignored("use max_request_duration instead")),
     ("max_request_json_memory", Ignored(JSON_LIMITS)),
     ("max_request_json_strings", Ignored(JSON_LIMITS)),
     ("max_json_depth", Ignored(JSON_LIMITS)),
     ("max_json_string_value_length", Ignored(JSON_LIMITS)),
     ("max_json_object_entry_count", Ignored(JSON_LIMITS)),
     ("max_json_array_element_count", Ignored(JSON_LIMITS)),
-    ("chroot_namespace", Refused("there are no namespaces")),
+    ("chroot_namespace", Refused("Tenure has no namespaces")),
     (
         "custom_response_headers",
-        Ignored("answers carry no headers of the operator"),
+        Ignored("custom response headers are not supported"),
     ),
     ("cors_enabled", Ignored(NO_CORS)),
     ("cors_allowed_origins", Ignored(NO_CORS)),
@@ -281,33 +284,34 @@ pub(super) const FOREIGN: ForeignKeys = &[
     ("cors_allow_credentials", Ignored(NO_CORS)),
     (
         "telemetry",
-        Ignored("metrics have their own address: telemetry { prometheus_address }"),
+        Ignored("metrics are served on a separate address; set prometheus_address in the \
+             telemetry stanza"),
     ),
     ("profiling", Ignored("there is no profiling endpoint")),
     (
         "inflight_requests_logging",
-        Ignored("requests in flight are a metric"),
+        Ignored("in-flight requests are reported as a metric"),
     ),
     (
         "disable_replication_status_endpoints",
-        Ignored("there are none"),
+        Ignored("Tenure has no replication status endpoints"),
     ),
     (
         "redact_addresses",
-        RefusedUnlessFalse("nothing is redacted yet"),
+        RefusedUnlessFalse("redaction is not implemented"),
     ),
     (
         "redact_cluster_name",
-        RefusedUnlessFalse("nothing is redacted yet"),
+        RefusedUnlessFalse("redaction is not implemented"),
     ),
     (
         "redact_version",
-        RefusedUnlessFalse("nothing is redacted yet"),
+        RefusedUnlessFalse("redaction is not implemented"),
     ),
     (
         "disable_request_limiter",
-        Ignored("the limit on requests in flight can be raised, not removed"),
+        Ignored("the in-flight request limit can be raised but not disabled"),
     ),
-    ("purpose", Refused("a listener serves clients")),
-    ("proxy_api", Ignored("it is for a proxy")),
+    ("purpose", Refused("listeners serve only the client API")),
+    ("proxy_api", Ignored("it applies only to a proxy")),
 ];

@@ -1,5 +1,6 @@
-//! What a table of keys is, one for each stanza, and the tables of listeners. The parser takes bounds from
-//! there and refuses in tests what isn't listed; `docs/configuration.md` is made of them. Reads nothing.
+//! Declarative tables of the keys that each stanza accepts, including the listener tables. The
+//! parser takes value ranges from them and asserts in debug builds that it reads only listed keys.
+//! The configuration reference is generated from them.
 
 mod listener;
 mod socket;
@@ -12,71 +13,71 @@ pub use socket::SOCKET;
 use super::defaults::SECOND;
 use crate::limits::{self, EdgeLimits};
 
-/// The keys of a kind of stanza.
+/// The keys of one kind of stanza.
 #[derive(Debug)]
 pub struct Table {
-    /// How the stanza is written, such as `listener "tcp"`; empty for the top of a file.
+    /// The stanza's syntax, such as `listener "tcp"`. Empty for the top level of a file.
     pub stanza: &'static str,
-    /// What it is for.
+    /// A description for the generated reference.
     pub about: &'static str,
-    /// What Tenure knows.
+    /// The supported keys.
     pub keys: &'static [Key],
-    /// What Vault and OpenBao know and Tenure has no use for.
+    /// Vault and OpenBao keys that Tenure does not support.
     pub foreign: ForeignKeys,
 }
 
-/// A key.
+/// The description of a configuration key.
 #[derive(Clone, Copy, Debug)]
 pub struct Key {
-    /// Its name.
+    /// The key's name.
     pub name: &'static str,
-    /// What it takes.
+    /// The type and range of its value.
     pub takes: Takes,
-    /// What holds where it isn't set.
+    /// Returns the default value, for the generated reference.
     pub default: fn() -> String,
-    /// What it means.
+    /// A description for the generated reference.
     pub meaning: &'static str,
 }
 
-/// What a key takes.
+/// The type and range of a key's value.
 #[derive(Clone, Copy, Debug)]
 pub enum Takes {
     /// `true` or `false`, also as 1, 0 or a string.
     Flag,
-    /// A whole number between two, both included.
+    /// An integer in an inclusive range.
     Number(u64, u64),
-    /// A duration between two, both included: `90` (seconds), `"60s"`, `"1h30m"`, `"10d"`.
+    /// A duration in an inclusive range, such as `90` (seconds), `"60s"`, `"1h30m"` or `"10d"`.
     Duration(Duration, Duration),
-    /// Something else, in words.
+    /// Any other type, with its description.
     Text(&'static str),
-    /// A stanza, or several.
+    /// One or more stanzas.
     Stanza,
 }
 
-/// What becomes of a key that Vault's users know and Tenure has no use for.
+/// How to handle a Vault key that Tenure does not support. The last field is the reason to report.
 #[derive(Clone, Copy, Debug)]
 pub enum Foreign {
-    /// Does no harm when it does nothing: a warning.
+    /// Ignoring the key is harmless, so it produces a warning.
     Ignored(&'static str),
-    /// Would change what the operator relies on: an error.
+    /// Ignoring the key would break something that the operator relies on, so it is an error.
     Refused(&'static str),
-    /// `false` (the default) is what Tenure does anyway; anything else is an error.
+    /// `false` matches Tenure's behaviour. Any other value is an error.
     RefusedUnlessFalse(&'static str),
-    /// The first text is what Tenure does anyway; anything else is an error.
+    /// The given value matches Tenure's behaviour. Any other value is an error.
     RefusedUnless(&'static str, &'static str),
 }
 
-/// A table of such keys.
+/// A list of unsupported keys and their handling.
 pub type ForeignKeys = &'static [(&'static str, Foreign)];
 
 impl Table {
-    /// The key of this name.
+    /// Returns the key with this name.
     pub fn key(&self, name: &str) -> Option<&'static Key> {
         self.keys.iter().find(|key| key.name == name)
     }
 }
 
-/// A duration as a configuration writes it.
+/// Formats a duration in configuration syntax.
 pub fn duration(duration: Duration) -> String {
     let (seconds, millis) = (duration.as_secs(), duration.subsec_millis());
     match seconds {
@@ -89,18 +90,18 @@ pub fn duration(duration: Duration) -> String {
     }
 }
 
-/// A path of this machine.
+/// A local file system path.
 pub const PATH: Takes = Takes::Text("path");
-/// Any text.
+/// Any string.
 pub const TEXT: Takes = Takes::Text("string");
-/// Scheme, host and port.
+/// A URL with a scheme, host and port.
 pub const URL: Takes = Takes::Text("URL");
-/// Where to listen.
+/// A listen address.
 pub const ADDRESS: Takes = Takes::Text("address and port");
-/// A secret, or where it is.
+/// A secret, or a reference to a file or environment variable that contains it.
 pub const SECRET: Takes = Takes::Text("string, `file://…` or `env://…`");
 
-/// Both lists in one, which has room for `N`.
+/// Concatenates two slices at compile time. `N` must be their total length.
 pub const fn joined<T: Copy, const N: usize>(first: &[T], then: &[T]) -> [T; N] {
     let mut all = [first[0]; N];
     let mut at = 0;
@@ -114,7 +115,7 @@ pub const fn joined<T: Copy, const N: usize>(first: &[T], then: &[T]) -> [T; N] 
     all
 }
 
-/// Puts a key together.
+/// Creates a key description.
 pub const fn key(
     name: &'static str,
     takes: Takes,
@@ -129,17 +130,17 @@ pub const fn key(
     }
 }
 
-/// The default of what is nothing unless it is set.
+/// The documented default of an optional key that has none.
 pub fn none() -> String {
     String::new()
 }
 
-/// In place of a default: there is none.
+/// The documented default of a required key.
 pub fn needed() -> String {
-    "needed".to_owned()
+    "required".to_owned()
 }
 
-/// The default of a flag that is off.
+/// The documented default of a flag that is off.
 pub fn no() -> String {
     "false".to_owned()
 }
@@ -148,7 +149,7 @@ fn edge() -> EdgeLimits {
     EdgeLimits::default()
 }
 
-/// The longest time of a request.
+/// The type and range of a request timeout.
 pub const REQUEST_DURATION: Takes = Takes::Duration(
     SECOND,
     Duration::from_millis(limits::REQUEST_DURATION_CEILING_MS),

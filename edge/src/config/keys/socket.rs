@@ -4,15 +4,15 @@ use super::Foreign::{Ignored, Refused, RefusedUnless, RefusedUnlessFalse};
 use super::listener::{COMMON, FOREIGN, HEALTH_ADDRESS};
 use super::{Foreign, ForeignKeys, Key, PATH, TEXT, Table, Takes, joined, key, needed};
 
-const PLAIN: &str = "a socket is plain text, and leaves no machine";
-const NO_PROXIES: &str = "a socket has one client, which has no address";
+const PLAIN: &str = "a Unix socket is local and never uses TLS";
+const NO_PROXIES: &str = "clients of a Unix socket have no IP address";
 
 /// `listener "unix"`.
 pub const SOCKET: Table = Table {
     stanza: "listener \"unix\"",
-    about: "A socket in the file system, for clients on this machine: gRPC and HTTP in plain text. All of \
-            them are one client to limits, and none has an address: a token that is bound to networks is \
-            refused there.",
+    about: "A Unix socket for local clients, which serves gRPC and HTTP without TLS. Limits \
+         treat all of its connections as one client. They have no IP address, so tokens with \
+         bound CIDRs are rejected.",
     keys: &joined::<Key, { UNIX.len() + COMMON.len() }>(UNIX, COMMON),
     foreign: &joined::<(&str, Foreign), { UNIX_FOREIGN.len() + FOREIGN.len() }>(
         UNIX_FOREIGN,
@@ -25,36 +25,37 @@ const UNIX: &[Key] = &[
         "address",
         PATH,
         needed,
-        "Where the socket is. One that is left over there is replaced, but not one on which somebody listens.",
+        "Path of the socket. A stale socket at this path is replaced, but one that is in \
+         use is not.",
     ),
     key(
         "socket_mode",
         Takes::Text("octal digits, such as `0660`"),
         || "0600; 0660 with a `socket_group`".into(),
-        "The mode of its file: who may write to it may connect.",
+        "File mode of the socket. Any user with write permission can connect.",
     ),
     key(
         "socket_user",
         TEXT,
-        || "who runs the server".into(),
-        "Who owns it: a name or a number.",
+        || "the process's user".into(),
+        "Owner of the socket, as a name or numeric ID.",
     ),
     key(
         "socket_group",
         TEXT,
-        || "the group of who runs the server".into(),
-        "Its group: a name or a number.",
+        || "the process's group".into(),
+        "Group of the socket, as a name or numeric ID.",
     ),
     HEALTH_ADDRESS,
     key(
         "tls_disable",
         Takes::Flag,
         || "true".into(),
-        "Changes nothing: a socket is always plain text.",
+        "Has no effect: a Unix socket never uses TLS.",
     ),
 ];
 
-/// What is there for TCP alone.
+/// Keys that apply only to TCP listeners.
 const UNIX_FOREIGN: ForeignKeys = &[
     ("tls_cert_file", Ignored(PLAIN)),
     ("tls_key_file", Ignored(PLAIN)),

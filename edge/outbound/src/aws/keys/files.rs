@@ -1,4 +1,4 @@
-//! AWS's shared files: `credentials` and `config`, each with sections for profiles.
+//! Reads profiles from the AWS shared `credentials` and `config` files.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 use super::{Found, KeyFinder};
 
 impl KeyFinder {
-    /// The keys of the profile, if the files have any.
+    /// Returns the profile's credentials, if the shared files have any.
     pub(super) async fn of_files(&self) -> Result<Option<Found>, String> {
         let id = self.of_profile("aws_access_key_id").await;
         let secret = self.of_profile("aws_secret_access_key").await;
@@ -20,14 +20,15 @@ impl KeyFinder {
             _ => {
                 let profile = self.profile();
                 Err(format!(
-                    "the profile {profile} of AWS's files has no access key with its secret: profiles that name another \
-                     source of keys aren't followed"
+                    "AWS profile {profile} needs both aws_access_key_id and \
+                     aws_secret_access_key; profiles that refer to another credential source \
+                     are not supported"
                 ))
             }
         }
     }
 
-    /// A setting of the profile, of whichever file has it first.
+    /// Returns a profile setting from the `credentials` file, or else from the `config` file.
     pub(super) async fn of_profile(&self, setting: &str) -> Option<String> {
         let profile = self.profile();
         let places = [
@@ -64,7 +65,7 @@ impl KeyFinder {
     }
 }
 
-/// A setting in a section.
+/// Returns the value of `setting` in an INI `section`.
 fn find(text: &str, section: &str, setting: &str) -> Option<String> {
     let mut is_in = false;
     for line in text.lines().map(str::trim) {

@@ -1,5 +1,5 @@
-//! Services that give temporary keys to whom they know: STS for the token of a web identity, the agent of a pod or a
-//! container, and the metadata of a machine.
+//! Sources of temporary AWS credentials: STS with a web identity token, the ECS or EKS container
+//! endpoint, and the EC2 instance metadata service (IMDS).
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -21,11 +21,11 @@ use crate::{
     limits::{AWS_METADATA_MS_MAX, OUTSIDE_REQUEST_MS_MAX},
 };
 
-/// Where containers of ECS ask.
+/// The base URL of the ECS container credentials endpoint.
 const OF_CONTAINERS: &str = "http://169.254.170.2";
-/// Where machines ask.
+/// The base URL of the EC2 instance metadata service.
 const OF_MACHINES: &str = "http://169.254.169.254";
-/// Addresses beside this machine's own that may be asked in plain text: ECS, and EKS over both protocols.
+/// Non-loopback container endpoints that may use plain HTTP: ECS, and EKS over IPv4 and IPv6.
 const PLAIN: [IpAddr; 3] = [
     IpAddr::V4(Ipv4Addr::new(169, 254, 170, 2)),
     IpAddr::V4(Ipv4Addr::new(169, 254, 170, 23)),
@@ -33,7 +33,7 @@ const PLAIN: [IpAddr; 3] = [
 ];
 const ROLES: &str = "/latest/meta-data/iam/security-credentials/";
 
-/// Keys as containers and machines are told them.
+/// The JSON credentials that the container endpoint and IMDS return.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Told {
@@ -49,8 +49,8 @@ fn end(text: &str) -> Option<SystemTime> {
 }
 
 fn told(body: &[u8]) -> Result<Found, String> {
-    // What the parser says may quote the answer.
-    let told: Told = serde_json::from_slice(body).map_err(|_| "the answer holds no keys")?;
+    // Discard the parser's error, which may quote the secret response.
+    let told: Told = serde_json::from_slice(body).map_err(|_| "the response contains no credentials")?;
     Ok(Found {
         until: told.expiration.as_deref().and_then(end),
         keys: AwsKeys {
@@ -61,7 +61,7 @@ fn told(body: &[u8]) -> Result<Found, String> {
     })
 }
 
-/// Asks a service near by, and gives the body of a good answer.
+/// Sends a request to a metadata endpoint and returns the body of a 200 response.
 async fn ask(
     method: &'static str,
     url: &str,
@@ -80,12 +80,12 @@ async fn ask(
     let answer = request(&asked, Reach::OF_NODE, wait).await;
     match answer.map_err(|unanswered| unanswered.problem)? {
         (200, body) => Ok(body),
-        (status, _) => Err(format!("{url}: status {status}")),
+        (status, _) => Err(format!("{url} returned status {status}")),
     }
 }
 
 impl KeyFinder {
-    /// By a token that stands for a role, as pods have one in a file.
+    /// Assumes a role with a web identity token from a file, as Kubernetes pods do.
     pub(super) async fn by_web_identity(&self) -> Result<Option<Found>, String> {
         let (Some(file), Some(role)) = (
             self.env("AWS_WEB_IDENTITY_TOKEN_FILE"),
@@ -94,7 +94,7 @@ impl KeyFinder {
             return Ok(None);
         };
         let token = tokio::fs::read_to_string(&file).await.map(Zeroizing::new);
-        let token = token.map_err(|error| format!("{file}: {error}"))?;
+        let token = token.map_err(|error| format!("failed to read {file}: {error}"))?;
         let session = self.env("AWS_ROLE_SESSION_NAME");
         let region = self.region().await.unwrap_or_default();
         let sts = AwsEndpoint::sts(
@@ -129,7 +129,7 @@ impl KeyFinder {
             values
                 .get(name)
                 .map(str::to_owned)
-                .ok_or("the answer holds no keys")
+                .ok_or("the response contains no credentials")
         };
         Ok(Some(Found {
             until: values.get("Expiration").and_then(end),
@@ -141,7 +141,7 @@ impl KeyFinder {
         }))
     }
 
-    /// From the agent of a pod (EKS) or a container (ECS).
+    /// Fetches credentials from the EKS or ECS container endpoint.
     pub(super) async fn of_container(&self) -> Result<Option<Found>, String> {
         let relative = self.env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
         let relative = relative.map(|path| format!("{OF_CONTAINERS}{path}"));
@@ -150,14 +150,15 @@ impl KeyFinder {
         };
         if !may_be_asked(&url) {
             let problem =
-                "AWS_CONTAINER_CREDENTIALS_FULL_URI is neither https:// nor an address near by";
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI must use https://, or a loopback, ECS \
+                 or EKS address";
             return Err(problem.to_owned());
         }
         let token = match self.env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
             Some(file) => {
                 let token = tokio::fs::read_to_string(&file).await;
                 Some(Zeroizing::new(
-                    token.map_err(|error| format!("{file}: {error}"))?,
+                    token.map_err(|error| format!("failed to read {file}: {error}"))?,
                 ))
             }
             None => self
@@ -168,7 +169,7 @@ impl KeyFinder {
         told(&ask("GET", &url, token).await?).map(Some)
     }
 
-    /// From the metadata of a machine, by a session, as version 2 has it.
+    /// Fetches the instance role's credentials using an IMDSv2 session token.
     pub(super) async fn of_machine(&self) -> Result<Found, String> {
         let disabled = self.env("AWS_EC2_METADATA_DISABLED");
         if disabled.is_some_and(|text| text.eq_ignore_ascii_case("true")) {
@@ -178,16 +179,16 @@ impl KeyFinder {
         let at = at.as_deref().unwrap_or(OF_MACHINES).trim_end_matches('/');
         let ttl = ("x-aws-ec2-metadata-token-ttl-seconds", "300");
         let token = ask("PUT", &format!("{at}/latest/api/token"), Some(ttl)).await?;
-        let token = std::str::from_utf8(&token).map_err(|_| "its token is no text")?;
+        let token = std::str::from_utf8(&token).map_err(|_| "the IMDS session token is not valid UTF-8")?;
         let token = Some(("x-aws-ec2-metadata-token", token));
         let roles = ask("GET", &format!("{at}{ROLES}"), token).await?;
         let role = std::str::from_utf8(&roles).unwrap_or_default();
-        let role = role.lines().next().ok_or("the machine has no role")?;
+        let role = role.lines().next().ok_or("the instance has no IAM role")?;
         told(&ask("GET", &format!("{at}{ROLES}{role}"), token).await?)
     }
 }
 
-/// Whether keys may be asked for there: over TLS, or so near that nobody listens.
+/// Returns whether credentials may be fetched from `url`: it must use TLS or be a local endpoint.
 fn may_be_asked(url: &str) -> bool {
     let Ok(uri) = url.parse::<Uri>() else {
         return false;
