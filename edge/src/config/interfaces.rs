@@ -123,7 +123,7 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     for step in words(&meaning)?.iter().chain(&steps) {
         match step.as_slice() {
             step if is_address => {
-                return Err(format!("{:?} can't follow on an address", step.join(" ")));
+                return Err(format!("{:?} cannot be applied to a single address", step.join(" ")));
             }
             ["attr", "address"] => {
                 found.truncate(1);
@@ -149,7 +149,7 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
 }
 
 fn unknown(step: &[&str]) -> String {
-    format!("{:?} is not known: {KNOWN}", step.join(" "))
+    format!("{:?} is not supported; {KNOWN}", step.join(" "))
 }
 
 /// Splits a template into steps, and each step into words. A quoted string is one word.
@@ -197,7 +197,7 @@ fn meaning(function: &[&str]) -> Option<String> {
 
 /// Applies one pipeline step to a list of interfaces.
 fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, String> {
-    let misfit = |count: &str| format!("{:?}: {count} is no number that fits", step.join(" "));
+    let misfit = |count: &str| format!("{:?}: {count} is not a number in the valid range", step.join(" "));
     match step {
         ["include", what, values] => {
             // Networks may be `|`-separated. Matches of the first one come first.

@@ -181,7 +181,7 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
         return Err(section.error_at(set.origin, key, problem));
     }
     if !others.is_empty() {
-        let text = format!("without {}: not known, or too weak", others.join(", "));
+        let text = format!("ignoring unknown or weak cipher suites: {}", others.join(", "));
         section.warn(&set.origin, key, &text);
     }
     Ok(Some(offered.into_iter().map(str::to_owned).collect()))

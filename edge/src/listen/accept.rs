@@ -1,5 +1,6 @@
-//! The accept loop of every listener: cap, handshake in time, drain. A flood costs what the cap
-//! allows and no more, and an honest newcomer still gets in: whoever needs its connection least gives way.
+//! The accept loop of a listener: connection limit, handshake timeout and draining. A connection
+//! flood cannot use more than the limit allows, and legitimate clients still get in, because the
+//! lowest-priority connection is preempted.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -26,17 +27,17 @@ use crate::config::{ProxyProtocol, ProxyTrust};
 use crate::limits::{ACCEPT_BACKOFF_MS, EdgeLimits};
 use crate::telemetry::ListenerMetrics;
 
-/// A full listener says so in the log at most this often.
+/// The minimum interval between warnings that the listener is full.
 const FULL_WARNING_EVERY: Duration = Duration::from_secs(10);
 
-/// How a listener ended.
+/// The result of shutting down a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drained {
-    /// Connections that were cut because the drain bound was over.
+    /// The number of connections closed forcibly because the drain timeout passed.
     pub cut: usize,
 }
 
-/// A bound listener with what it serves.
+/// A bound listener and the service behind it.
 pub(super) struct Acceptor<S> {
     pub socket: Socket,
     pub tls: Option<TlsReload>,
@@ -46,7 +47,7 @@ pub(super) struct Acceptor<S> {
     pub metrics: ListenerMetrics,
 }
 
-/// What each connection needs.
+/// The state shared by a listener's connections.
 struct Shared<S> {
     tls: Option<TlsReload>,
     limits: EdgeLimits,
@@ -68,7 +69,7 @@ where
         + 'static,
     S::Future: Send + 'static,
 {
-    /// Accepts until `stop`, then drains.
+    /// Accepts connections until `stop` is cancelled, then drains them.
     pub async fn run(self, stop: CancellationToken) -> Drained {
         let Self {
             socket,
@@ -79,7 +80,8 @@ where
             metrics,
         } = self;
         let places = Places::new(Bounds {
-            // Who operates the cluster can't be told before the first request.
+            // Nothing is reserved, because operators cannot be recognized before their first
+            // request.
             kept: 0,
             ..Bounds::shared(limits.connections_max)
         });
@@ -121,14 +123,14 @@ where
             let place = match shared.place(remote, &activity) {
                 Ok(place) => place,
                 Err(full) => {
-                    // Dropped before the handshake: the cheapest answer there is.
+                    // Closing before the handshake is the cheapest way to reject.
                     drop(stream);
                     shared.metrics.rejected(full);
                     if warned.is_none_or(|at| at.elapsed() >= FULL_WARNING_EVERY) {
                         warned = Some(Instant::now());
                         let max = shared.limits.connections_max;
                         let remote = remote.map(tracing::field::display);
-                        tracing::warn!(remote, max, "connection refused: the listener is full");
+                        tracing::warn!(remote, max, "connection rejected: the listener is at its connection limit");
                     }
                     continue;
                 }
@@ -138,7 +140,7 @@ where
                 shared.connection(stream, remote, activity, place).await;
             });
         }
-        // New connections are refused by the system from here on.
+        // From here on, the kernel refuses new connections.
         drop(socket);
         connections.close();
         if tokio::time::timeout(drain_max, connections.wait())
@@ -157,8 +159,8 @@ where
     }
 }
 
-/// The client's own errors are passed over; when the system is out of something (file
-/// descriptors, memory), a pause keeps the loop from spinning.
+/// Handles a failed `accept`. Errors caused by the client are ignored. If the system is out of file
+/// descriptors or memory, a short pause keeps the loop from spinning.
 async fn accept_error(error: &std::io::Error) {
     use std::io::ErrorKind;
     let of_client = matches!(
@@ -166,7 +168,7 @@ async fn accept_error(error: &std::io::Error) {
         ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset | ErrorKind::Interrupted
     );
     if !of_client {
-        tracing::error!(%error, "can't accept connections");
+        tracing::error!(%error, "failed to accept a connection");
         tokio::time::sleep(Duration::from_millis(ACCEPT_BACKOFF_MS)).await;
     }
 }
@@ -179,14 +181,15 @@ where
         + 'static,
     S::Future: Send + 'static,
 {
-    /// A place for a connection from there.
+    /// Acquires a connection slot for `remote`.
     fn place(
         &self,
         remote: Option<SocketAddr>,
         activity: &Arc<Activity>,
     ) -> Result<Place<Network>, Full> {
         let remote = remote.map(|remote| remote.ip());
-        // A file has one client alone: those whom its mode lets in.
+        // Unix socket clients and trusted proxies stand for many clients, so no per-client limit
+        // applies.
         let claim = match remote.is_none_or(|remote| self.proxies.speaks_for_many(remote)) {
             true => Claim::Any,
             false => Claim::Common,
@@ -211,7 +214,7 @@ where
             activity: activity.clone(),
         };
         if let Either::Left(tcp) = &stream {
-            // Small messages must not wait for more; a failure costs latency only.
+            // Disable Nagle's algorithm for small messages. A failure affects only latency.
             let _ = tcp.set_nodelay(true);
             info.local = tcp.local_addr().ok();
         }
@@ -224,12 +227,12 @@ where
                 Ok(None) => return,
                 Err(error) => {
                     self.metrics.not_proxied();
-                    tracing::debug!(%remote, %error, "the connection was refused");
+                    tracing::debug!(%remote, %error, "connection rejected during the PROXY protocol exchange");
                     return;
                 }
             }
             if info.remote != Some(remote) {
-                // From here on it is its client's, and not the proxy's.
+                // Charge the connection to the real client instead of the proxy.
                 match self.place(info.remote, &activity) {
                     Ok(own) => place = own,
                     Err(full) => return self.metrics.rejected(full),
@@ -260,7 +263,8 @@ where
         self.ended(end);
     }
 
-    /// What comes before HTTP. `None`: the listener stops, or the connection has to give way.
+    /// Runs a step that precedes HTTP, with the handshake timeout. Returns `None` if the listener
+    /// stops or the connection is preempted.
     async fn in_time<T>(
         &self,
         activity: &Activity,

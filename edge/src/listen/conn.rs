@@ -1,5 +1,5 @@
-//! One connection: preface in time, age, idleness, the polite end and the hard one. Knows HTTP/1.1
-//! and HTTP/2, and nothing of what is asked.
+//! Serves one HTTP/1.1 or HTTP/2 connection. Enforces the preface, age and idle timeouts, and
+//! closes the connection gracefully or forcibly.
 
 use std::convert::Infallible;
 use std::hash::BuildHasher;
@@ -27,21 +27,20 @@ use tower::{Service, ServiceExt};
 
 use crate::limits::{self, EdgeLimits};
 
-/// Bytes of the HTTP/2 connection preface.
+/// The length of the HTTP/2 connection preface.
 const PREFACE_BYTES: u64 = 24;
-/// After a polite end of an idle connection, time for the client to hang up.
+/// How long the client has to disconnect after an idle connection is shut down gracefully.
 const IDLE_GRACE: Duration = Duration::from_secs(5);
 
-/// What is known of a connection. In the extensions of each of its requests.
+/// Information about a connection, available in the extensions of each of its requests.
 #[derive(Clone, Debug)]
 pub struct ConnInfo {
-    /// Who is at the other end: the client, or the last proxy before this listener. Only a header of the
-    /// PROXY protocol changes it, where it is believed; no header of a request does. Who connects to a file
-    /// has no address.
+    /// The peer's address: the client, or the last proxy before this listener. Only a trusted PROXY
+    /// protocol header overrides it; request headers never do. `None` for a Unix socket.
     pub remote: Option<SocketAddr>,
-    /// Our end.
+    /// The local address.
     pub local: Option<SocketAddr>,
-    /// Whether it is encrypted.
+    /// Whether the connection uses TLS.
     pub tls: bool,
     /// The client's certificates, verified against `tls_client_ca_file`.
     pub client_certificates: Option<Arc<[CertificateDer<'static>]>>,
@@ -49,24 +48,25 @@ pub struct ConnInfo {
 }
 
 impl ConnInfo {
-    /// Whether a request on this connection has shown a token that is valid.
+    /// Returns whether a request on this connection has presented a valid token.
     pub fn is_known(&self) -> bool {
         self.activity.is_known()
     }
 
-    /// A request on this connection shows a token that is valid: from now on it gives way after those
-    /// of strangers, and never while it is served. So this has to be said before anything is begun.
+    /// Records that a request presented a valid token. The connection is then preempted only after
+    /// unauthenticated ones, and never while it has an open call, so call this before starting any
+    /// work.
     pub fn token_is_valid(&self) {
         self.activity.known.store(true, Ordering::Relaxed);
     }
 
-    /// The connection, as the holder of what its calls use.
+    /// Returns the connection as the preemptible holder of its calls' slots.
     pub(super) fn holder(&self) -> Arc<Activity> {
         Arc::clone(&self.activity)
     }
 }
 
-/// What a connection has done, to tell an idle or silent one.
+/// Tracks a connection's activity, for timeouts and preemption.
 #[derive(Debug)]
 pub(super) struct Activity {
     since: Instant,
@@ -74,13 +74,13 @@ pub(super) struct Activity {
     called: AtomicBool,
     unauthenticated_access: AtomicUsize,
     last_call_ended_ms: AtomicU64,
-    /// A token was valid on it.
+    /// Whether a request has presented a valid token.
     known: AtomicBool,
     gone: CancellationToken,
 }
 
-/// When there is no room, the first to go are strangers who say nothing, then strangers whose calls
-/// don't end, then clients who have said nothing for longest. A client who is served isn't disturbed.
+/// Preemption order: idle unauthenticated connections first, then busy unauthenticated ones, then
+/// the longest-idle authenticated ones. A busy authenticated connection is never preempted.
 impl Preemptible for Activity {
     fn priority(&self) -> Option<PreemptionPriority> {
         let (level, since) = match (self.is_known(), self.idle_since()) {
@@ -110,7 +110,7 @@ impl Activity {
         }
     }
 
-    /// Waits until its place is another's.
+    /// Waits until the connection is preempted.
     pub(super) async fn preempted(&self) {
         self.gone.cancelled().await;
     }
@@ -119,15 +119,15 @@ impl Activity {
         self.known.load(Ordering::Relaxed)
     }
 
-    /// Counts a call until the guard is dropped.
+    /// Counts a call as open until the guard is dropped.
     pub(super) fn begin(self: &Arc<Self>) -> OpenCall {
         self.called.store(true, Ordering::Relaxed);
         self.unauthenticated_access.fetch_add(1, Ordering::Relaxed);
         OpenCall(self.clone())
     }
 
-    /// Whether nothing came yet that looks like HTTP. A request of HTTP/1.1 may be shorter than
-    /// the preface of HTTP/2.
+    /// Returns whether neither a full HTTP/2 preface nor a request has arrived. Both are checked,
+    /// because an HTTP/1.1 request can be shorter than the preface.
     fn is_silent(&self) -> bool {
         self.bytes_read.load(Ordering::Relaxed) < PREFACE_BYTES
             && !self.called.load(Ordering::Relaxed)
@@ -139,7 +139,7 @@ impl Activity {
     }
 }
 
-/// A call that is not wholly answered.
+/// A guard for a call whose response is not fully sent.
 #[derive(Debug)]
 pub(super) struct OpenCall(Arc<Activity>);
 
@@ -151,7 +151,7 @@ impl Drop for OpenCall {
     }
 }
 
-/// Counts what the remote sent.
+/// An I/O wrapper that counts the bytes read from the peer.
 pub(super) struct Counted<IO> {
     inner: IO,
     activity: Arc<Activity>,
@@ -209,7 +209,8 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Counted<IO> {
     }
 }
 
-/// The HTTP settings of a listener: both versions on one port, told apart by how a client begins.
+/// Returns a listener's HTTP settings. HTTP/1.1 and HTTP/2 share the port, and the first bytes
+/// select the version.
 fn http(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     let head_bytes = usize::try_from(limits.header_bytes_max).unwrap_or(usize::MAX);
@@ -238,20 +239,21 @@ fn http(limits: &EdgeLimits) -> auto::Builder<TokioExecutor> {
     builder
 }
 
-/// How a connection ended.
+/// The reason why a connection closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// By the client, or by both after a GOAWAY.
+    /// The client closed it, or both sides did after a GOAWAY.
     Closed,
-    /// By us, with calls or bytes still on the way.
+    /// The server closed it forcibly, possibly with calls or data in flight.
     Cut,
-    /// By us: nothing that looks like HTTP came in time.
+    /// The server closed it because no HTTP arrived in time.
     NoPreface,
-    /// By us: its place was given to a newer connection.
+    /// The server closed it to free its slot for another client.
     GaveWay,
 }
 
-/// Serves a connection until it ends. `stop` asks for the polite end, `cut` for the hard one.
+/// Serves a connection until it closes. `stop` starts a graceful shutdown, and `force_close` closes
+/// it immediately.
 pub(super) async fn serve<IO, S>(
     io: IO,
     info: ConnInfo,
@@ -285,7 +287,7 @@ where
     let builder = http(limits);
     let io = TokioIo::new(Counted::new(io, activity.clone()));
     let mut connection = pin!(builder.serve_connection(io, TowerToHyperService::new(service)));
-    // Once the polite end was asked for: when patience is over.
+    // Set when a graceful shutdown starts: the time at which to close forcibly.
     let mut cut_at: Option<Instant> = None;
     let mut stopping = false;
     loop {
@@ -303,14 +305,14 @@ where
                 if !activity.is_known() {
                     return End::GaveWay;
                 }
-                // A good client is told, so that it loses no request.
+                // Shut an authenticated client down gracefully, so that it loses no request.
                 connection.as_mut().graceful_shutdown();
                 cut_at = Some(Instant::now() + IDLE_GRACE);
             }
             () = stop.cancelled(), if !stopping => {
                 stopping = true;
                 connection.as_mut().graceful_shutdown();
-                // From here the drain bound of the listener rules.
+                // The listener's drain timeout normally fires first; this is a fallback.
                 cut_at = Some(Instant::now() + limits.drain_max + IDLE_GRACE);
             }
             () = tokio::time::sleep_until(look_at) => {
@@ -334,7 +336,7 @@ where
     }
 }
 
-/// When something may have to be done about the connection.
+/// Returns the next time at which a timeout may fire.
 fn next_look(
     activity: &Activity,
     limits: &EdgeLimits,
@@ -345,18 +347,19 @@ fn next_look(
     let idle_at = activity.idle_since().unwrap_or(now) + limits.connection_idle_max;
     let next = idle_at.min(old_at);
     if activity.is_silent() && now < preface_by {
-        // It may say something meanwhile; while it doesn't, only the preface's time counts.
+        // While the connection stays silent, only the preface deadline applies. It may also become
+        // active before then.
         return if next > now {
             next.min(preface_by)
         } else {
             preface_by
         };
     }
-    // Never a busy loop, whatever the clock says.
+    // A minimum delay prevents a busy loop.
     next.max(now + Duration::from_millis(10))
 }
 
-/// Plus or minus a tenth, so that the connections of one moment don't all end at one moment.
+/// Adds ±10% of jitter, so that connections opened together do not all close together.
 fn jittered(age: Duration, remote: Option<SocketAddr>) -> Duration {
     let random = std::hash::RandomState::new().hash_one(remote) % 200;
     age.mul_f64(0.9 + random as f64 / 1000.0)

@@ -1,5 +1,5 @@
-//! The methods that exist. A path that a stranger made up never becomes a label or a log field: the
-//! name of an HTTP request is the pattern of its route.
+//! The registry of known methods and routes. Metrics and logs use only these names, so a client
+//! cannot inject arbitrary paths into them. An HTTP request is named by its route pattern.
 
 use std::collections::HashSet;
 
@@ -10,14 +10,14 @@ use prost_types::FileDescriptorSet;
 use super::protocol::Protocol;
 use crate::telemetry::MethodName;
 
-/// Finds the pattern of an HTTP path: one of a set that is fixed at build time.
+/// Maps an HTTP path to its route pattern, from a set that is fixed at build time.
 pub type PatternOf = fn(&str) -> &'static str;
 
-/// The set of all methods that are served.
+/// The gRPC methods and HTTP routes that a listener serves.
 #[derive(Clone, Debug)]
 pub struct Methods {
     known: HashSet<MethodName>,
-    /// Those to which clients send any number of messages.
+    /// The client-streaming methods.
     streamed: HashSet<MethodName>,
     pattern_of: PatternOf,
     unknown: MethodName,
@@ -35,18 +35,18 @@ impl Default for Methods {
 }
 
 impl Methods {
-    /// Adds one path.
+    /// Registers a method path or route pattern.
     pub fn add(&mut self, path: &str) {
         self.known.insert(MethodName(path.into()));
     }
 
-    /// Adds one gRPC path to which clients send any number of messages.
+    /// Registers a client-streaming gRPC method.
     pub fn add_streamed(&mut self, path: &str) {
         self.add(path);
         self.streamed.insert(MethodName(path.into()));
     }
 
-    /// Adds the routes of the HTTP API, and how a path finds its own.
+    /// Registers the HTTP route patterns, and the function that maps a path to its pattern.
     pub fn add_patterns(
         &mut self,
         patterns: impl IntoIterator<Item = &'static str>,
@@ -56,7 +56,7 @@ impl Methods {
         self.pattern_of = of;
     }
 
-    /// Adds every method of an encoded `FileDescriptorSet` (those that reflection is given).
+    /// Registers every method in an encoded `FileDescriptorSet`, as used for gRPC reflection.
     pub fn add_descriptors(&mut self, encoded: &[u8]) -> Result<(), prost::DecodeError> {
         for file in FileDescriptorSet::decode(encoded)?.file {
             for service in &file.service {
@@ -72,12 +72,12 @@ impl Methods {
         Ok(())
     }
 
-    /// Whether clients send a stream of messages to this gRPC path.
+    /// Returns whether this gRPC path is a client-streaming method.
     pub fn takes_stream(&self, path: &str) -> bool {
         self.streamed.contains(path)
     }
 
-    /// The method of a request.
+    /// Returns the name of a request's method or route, or `unknown`.
     pub fn name_of<T>(&self, request: &Request<T>) -> MethodName {
         let path = request.uri().path();
         match Protocol::of(request) {
@@ -86,7 +86,7 @@ impl Methods {
         }
     }
 
-    /// The method of a gRPC path.
+    /// Returns the registered name for `path`, or `unknown`.
     pub fn name(&self, path: &str) -> MethodName {
         self.known.get(path).unwrap_or(&self.unknown).clone()
     }

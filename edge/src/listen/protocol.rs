@@ -1,27 +1,27 @@
-//! Which protocol a request speaks. gRPC says so in its content type; everything else is HTTP.
+//! Classifies requests. A request with a gRPC content type is gRPC, and any other is plain HTTP.
 
 use http::{Method, Request, header::CONTENT_TYPE};
 
 use super::methods::Methods;
 
-/// Requests that bring a file of any size, piece by piece.
+/// The endpoints that accept a streamed upload of unlimited size.
 const FILES: [(Protocol, &str); 3] = [
     (Protocol::Grpc, "/tenure.v1.BackupService/RestoreSnapshot"),
     (Protocol::Http, "/v1/sys/storage/raft/snapshot"),
     (Protocol::Http, "/v1/sys/storage/raft/snapshot-force"),
 ];
 
-/// The two protocols of one port.
+/// The two protocols that share a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// gRPC, of HTTP/2.
+    /// gRPC over HTTP/2.
     Grpc,
-    /// The JSON API, of HTTP/1.1 and HTTP/2.
+    /// The JSON API over HTTP/1.1 or HTTP/2.
     Http,
 }
 
 impl Protocol {
-    /// The protocol of a request.
+    /// Returns the protocol of `request`.
     pub fn of<T>(request: &Request<T>) -> Self {
         let kind = request.headers().get(CONTENT_TYPE);
         match kind {
@@ -31,15 +31,15 @@ impl Protocol {
     }
 }
 
-/// Whether a request brings a file: then bounds of its own hold for its size and its time, and
-/// whoever takes it looks at the token before the first byte.
+/// Returns whether the request is a snapshot upload. Uploads have their own size and time limits,
+/// and their handlers authenticate the caller before reading the body.
 pub fn brings_file<T>(request: &Request<T>) -> bool {
     let writes = matches!(*request.method(), Method::POST | Method::PUT);
     writes && FILES.contains(&(Protocol::of(request), request.uri().path()))
 }
 
-/// Whether whoever serves the request takes its body as a whole: then nothing is to be done before it
-/// is there. Others take messages or pieces as they come, or no body at all.
+/// Returns whether the handler needs the complete body before it can start. Other handlers stream
+/// the body or have none.
 pub(super) fn takes_whole_body<T>(request: &Request<T>, methods: &Methods) -> bool {
     match Protocol::of(request) {
         _ if brings_file(request) => false,

@@ -1,5 +1,5 @@
-//! The client behind a proxy: what the PROXY protocol says at the beginning of a connection, and
-//! X-Forwarded-For in each request. Believes the addresses that the operator named, and nobody else.
+//! Determines the client's address behind a proxy, from a connection's PROXY protocol header or a
+//! request's `X-Forwarded-For`. Only the configured proxies are trusted.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -14,16 +14,17 @@ use crate::config::{ForwardedFor, ProxyProtocol, ProxyTrust};
 use crate::limits::{PROXY_HEADER_BYTES_MAX, PROXY_HEADER_LOOK_MS};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
-/// How a header begins, in both versions.
+/// The signatures of PROXY protocol versions 1 and 2.
 const GREETINGS: [&[u8]; 2] = [b"PROXY ", b"\r\n\r\n\0\r\nQUIT\n"];
 
 impl ProxyTrust {
-    /// Whether clients of many addresses come from there.
+    /// Returns whether `remote` is a trusted proxy, which carries connections for many clients.
     pub(super) fn speaks_for_many(&self, remote: IpAddr) -> bool {
         let forwards = self.forwarded_for.as_ref();
         forwards.is_some_and(|rule| rule.authorized.admit(Some(remote)))
             || match &self.protocol {
-                // Anybody may say whose connection it is: until it has, it is its own.
+                // With `use_always`, anyone can send a header, so the peer counts as one client
+                // until it does.
                 ProxyProtocol::Off | ProxyProtocol::UseAlways => false,
                 ProxyProtocol::AllowAuthorized(proxies)
                 | ProxyProtocol::DenyUnauthorized(proxies) => proxies.admit(Some(remote)),
@@ -31,15 +32,15 @@ impl ProxyTrust {
     }
 }
 
-/// What is to be done about the header of a connection.
+/// How to treat a connection's PROXY header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Header {
-    /// None is expected.
+    /// The protocol is disabled, so no header is read.
     Unread,
     Believed,
-    /// Read and passed over.
+    /// The header is read and discarded.
     Ignored,
-    /// The connection is refused, with a header or without.
+    /// The connection is rejected, whether or not it has a header.
     Refused,
 }
 
@@ -56,8 +57,8 @@ impl ProxyProtocol {
     }
 }
 
-/// Whose connection it is: takes the header from the stream, if there is one. Waits for the first
-/// bytes, so the caller sets the time.
+/// Consumes the PROXY header, if there is one, and returns the client's address. It waits for the
+/// first bytes, so the caller must apply a timeout.
 pub(super) async fn client_of(
     stream: &mut TcpStream,
     remote: SocketAddr,
@@ -66,7 +67,7 @@ pub(super) async fn client_of(
     let policy = protocol.header_of(remote.ip());
     match policy {
         Header::Unread => return Ok(remote),
-        Header::Refused => return Err(io::Error::other("it comes from no named proxy")),
+        Header::Refused => return Err(io::Error::other("the peer is not in proxy_protocol_authorized_addrs")),
         Header::Believed | Header::Ignored => {}
     }
     let mut seen = vec![0; PROXY_HEADER_BYTES_MAX];
@@ -79,41 +80,43 @@ pub(super) async fn client_of(
             Read::None => return Ok(remote),
             Read::Whole { client, length } => {
                 stream.read_exact(&mut seen[..length]).await?;
-                // Without an address the proxy speaks for itself, as its health checks do.
+                // A header without an address is the proxy's own connection, such as a health
+                // check.
                 return Ok(client
                     .filter(|_| policy == Header::Believed)
                     .unwrap_or(remote));
             }
             Read::Part if length < PROXY_HEADER_BYTES_MAX => {
-                // What was seen stays readable: there is nothing to wait for but time.
+                // Peeked bytes keep the socket readable, so poll on a timer instead of waiting for
+                // readiness.
                 tokio::time::sleep(Duration::from_millis(PROXY_HEADER_LOOK_MS)).await;
             }
             Read::Part | Read::Broken => {
-                return Err(io::Error::other("its PROXY header can't be read"));
+                return Err(io::Error::other("invalid PROXY protocol header"));
             }
         }
     }
 }
 
-/// What the first bytes of a connection are.
+/// The result of parsing a connection's first bytes as a PROXY header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// No header.
+    /// The bytes are not a PROXY header.
     None,
-    /// The beginning of one.
+    /// The bytes are the start of a header.
     Part,
-    /// A header of so many bytes; no client if the proxy speaks for itself.
+    /// A complete header.
     Whole {
-        /// Whose connection it is.
+        /// The client's address, or `None` for the proxy's own connection.
         client: Option<SocketAddr>,
-        /// Bytes of the header.
+        /// The header's length in bytes.
         length: usize,
     },
-    /// What begins like one and isn't.
+    /// The bytes have a PROXY signature but are malformed.
     Broken,
 }
 
-/// Reads the first bytes of a connection.
+/// Parses a connection's first bytes as a PROXY header.
 pub fn read(bytes: &[u8]) -> Read {
     let begins = |greeting: &&[u8]| {
         let common = greeting.len().min(bytes.len());
@@ -140,10 +143,11 @@ pub fn read(bytes: &[u8]) -> Read {
 }
 
 impl ForwardedFor {
-    /// Whose request it is that came from `remote`. The port stays that of the connection.
+    /// Returns the client's address for a request received from `remote`. The port is always the
+    /// connection's.
     ///
     /// # Errors
-    /// The operator wants such requests refused, or what a named proxy says can't be used.
+    /// The configuration rejects the request, or a trusted proxy's header is invalid.
     pub(super) fn client_of(
         &self,
         headers: &HeaderMap,
@@ -165,21 +169,22 @@ impl ForwardedFor {
                 false => Ok(remote),
             };
         }
-        // The last hop comes last, in one header or in several.
+        // The nearest hop is last, whether there is one header line or several.
         let lines = headers.get_all(FORWARDED_FOR).iter().rev();
         let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
         let hop = hops.nth(self.hop_skips).ok_or(
-            "malformed x-forwarded-for configuration or request: there are fewer hops than are to be skipped",
+            "malformed x-forwarded-for configuration or request: there are fewer hops than \
+             are to be skipped",
         )?;
         let address = std::str::from_utf8(hop)
             .ok()
             .and_then(|hop| address(hop.trim()));
-        let address = address.ok_or("x-forwarded-for names no IP address")?;
+        let address = address.ok_or("x-forwarded-for does not contain a valid IP address")?;
         Ok(SocketAddr::new(address, remote.port()))
     }
 }
 
-/// An address, with a port or without: some proxies add it.
+/// Parses an IP address, ignoring the port that some proxies add.
 fn address(text: &str) -> Option<IpAddr> {
     let with_port = || text.parse::<SocketAddr>().map(|address| address.ip());
     text.parse().or_else(|_| with_port()).ok()
@@ -227,12 +232,12 @@ mod tests {
         ] {
             assert_eq!(read(broken.as_bytes()), Read::Broken, "{broken}");
         }
-        // A line that doesn't end is none.
+        // An unterminated version 1 line is invalid.
         assert_eq!(
             read(&[&b"PROXY TCP4 "[..], &[b'1'; 200]].concat()),
             Read::Broken
         );
-        // The second version, with a field that says nothing (4 bytes of it).
+        // Version 2, with a 4-byte no-op extension.
         let mut binary = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x10".to_vec();
         binary.extend([
             192, 0, 2, 1, 10, 0, 0, 1, 0x13, 0x88, 0x20, 0x08, 4, 0, 1, 0,
@@ -288,10 +293,10 @@ mod tests {
         let (lax, strict) = (rule(0, false), rule(0, true));
         assert_eq!(client(&lax, proxy, &[]), ok(proxy));
         assert_eq!(client(&strict, proxy, &[]), Err(()));
-        // Who isn't named is not believed.
+        // The header is ignored or rejected from an untrusted peer.
         assert_eq!(client(&lax, stranger, &["192.0.2.1"]), ok(stranger));
         assert_eq!(client(&strict, stranger, &["192.0.2.1"]), Err(()));
-        // The last one counts: what stands before it may be the client's own invention.
+        // The last address counts, because the client can forge the earlier ones.
         let chain = ["192.0.2.1, 192.0.2.2", "192.0.2.3,192.0.2.4"];
         assert_eq!(client(&lax, proxy, &chain), ok("192.0.2.4:77"));
         assert_eq!(client(&rule(1, false), proxy, &chain), ok("192.0.2.3:77"));

@@ -1,5 +1,5 @@
-//! The errors of the edge: a gRPC status with `google.rpc.ErrorInfo`, so that a client knows what
-//! happened and whether its write may have been applied. Never quotes what the client sent.
+//! Builds gRPC error statuses with `google.rpc.ErrorInfo`, which gives clients the error reason and
+//! whether their write may have been applied. Messages must not quote the request.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -8,22 +8,22 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::limits::REFUSAL_BYTES_MAX;
 
-/// The domain of every error of ours.
+/// The `ErrorInfo` domain of all Tenure errors.
 pub const ERROR_DOMAIN: &str = "tenure";
-/// The `ErrorInfo` metadata key that tells whether a write may have been applied.
+/// The `ErrorInfo` metadata key that reports whether a write may have been applied.
 pub const APPLIED_KEY: &str = "applied";
 
-/// Whether the refused call may have changed something.
+/// Whether a failed call may have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// Nothing was changed: the call may be repeated anywhere.
+    /// Nothing changed, so the call can be retried on any node.
     No,
-    /// It had begun: only a request id makes a repetition safe.
+    /// The call had started. A retry is safe only with a request ID.
     Maybe,
 }
 
 impl Applied {
-    /// The value in `ErrorInfo` metadata.
+    /// Returns the value for the `ErrorInfo` metadata.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::No => "no",
@@ -32,13 +32,12 @@ impl Applied {
     }
 }
 
-/// Makes a status with its `ErrorInfo`.
+/// Creates a status with `ErrorInfo` details.
 pub fn refusal(code: Code, reason: &'static str, message: &str, applied: Applied) -> Status {
     refusal_until(code, reason, message, applied, None, None)
 }
 
-/// The same with one more fact for programs, and with `RetryInfo`, if it is known when the call may
-/// be made again.
+/// Like [`error_status`], with an optional extra metadata entry and an optional `RetryInfo` delay.
 pub fn refusal_until(
     code: Code,
     reason: &'static str,
@@ -56,7 +55,7 @@ pub fn refusal_until(
     Status::with_error_details(code, cut(message), details)
 }
 
-/// A message, or the beginning of one that is too long for headers.
+/// Truncates a message so that it fits in response headers.
 fn cut(message: &str) -> String {
     const REST: &str = "…";
     if message.len() <= REFUSAL_BYTES_MAX {

@@ -1,5 +1,5 @@
-//! The socket of a listener: a TCP port, or a file. A file can be connected to by those who may, and by nobody
-//! before its mode and its owner are set; it goes with the last listener that has it.
+//! A listener's TCP or Unix socket. A Unix socket accepts no connections until its owner and mode
+//! are set, and its file is removed when the last listener that shares it is dropped.
 
 use std::fs;
 use std::io::{Error, ErrorKind, Result};
@@ -18,26 +18,26 @@ use crate::config::{ListenAddress, UnixAddress};
 /// some connections of a burst that is well within the connection limit.
 const BACKLOG: u32 = 4_096;
 
-/// A connection as it was accepted.
+/// An accepted connection.
 pub(super) type Stream = Either<TcpStream, UnixStream>;
 
-/// A socket that listens.
+/// A listening socket.
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpListener),
     Unix(UnixListener, Arc<SocketFile>),
 }
 
-/// The file of a socket.
+/// A Unix socket's file, which is removed on drop.
 #[derive(Debug)]
 pub(super) struct SocketFile {
     path: PathBuf,
-    /// Device and inode: another server may have put its own in its place.
+    /// The device and inode, to detect that another server has replaced the file.
     id: (u64, u64),
 }
 
 impl Socket {
-    /// Binds an address, and gives it with its port resolved.
+    /// Binds `address`. Also returns it with the actual port.
     pub async fn bind(address: &ListenAddress) -> Result<(Self, ListenAddress)> {
         match address {
             ListenAddress::Tcp(address) => {
@@ -49,7 +49,7 @@ impl Socket {
         }
     }
 
-    /// The next connection, and its peer's address, if it has one.
+    /// Accepts a connection. Also returns the peer's address if it is TCP.
     pub async fn accept(&self) -> Result<(Stream, Option<SocketAddr>)> {
         match self {
             Self::Tcp(tcp) => {
@@ -63,7 +63,7 @@ impl Socket {
         }
     }
 
-    /// The same socket once more.
+    /// Duplicates the socket's file descriptor.
     pub fn again(&self) -> Result<Self> {
         Ok(match self {
             Self::Tcp(tcp) => {
@@ -104,15 +104,15 @@ async fn bind_file(at: &UnixAddress) -> Result<Socket> {
     };
     if at.user.is_some() || at.group.is_some() {
         chown(path, at.user, at.group).map_err(|error| {
-            Error::new(error.kind(), format!("socket_user, socket_group: {error}"))
+            Error::new(error.kind(), format!("failed to apply socket_user and socket_group: {error}"))
         })?;
     }
     fs::set_permissions(path, fs::Permissions::from_mode(at.mode))?;
-    // Until now, whoever connects is refused.
+    // Connections are refused until `listen`, so nobody connects before the permissions are set.
     Ok(Socket::Unix(socket.listen(BACKLOG)?, Arc::new(file)))
 }
 
-/// Whether there is a socket on which nobody listens: a server that was killed leaves it.
+/// Returns whether `path` is a socket without a listener, as a killed server leaves behind.
 async fn is_left_over(path: &Path) -> bool {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
     let refuses = |error: Error| error.kind() == ErrorKind::ConnectionRefused;
@@ -127,7 +127,7 @@ fn id_of(path: &Path) -> Result<(u64, u64)> {
 impl Drop for SocketFile {
     fn drop(&mut self) {
         if id_of(&self.path).is_ok_and(|id| id == self.id) {
-            // What is left over is replaced at the next start.
+            // On failure, the stale file is replaced at the next start.
             let _ = fs::remove_file(&self.path);
         }
     }

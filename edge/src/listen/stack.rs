@@ -1,4 +1,4 @@
-//! The stack around every service, in one place, top to bottom.
+//! Assembles the middleware stack that wraps every service.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::{BoxedService, Edge};
 use crate::config::ForwardedFor;
 use crate::limits::EdgeLimits;
 
-/// Puts the layers around `service`. A request passes them from the first to the last.
+/// Wraps `service` in the middleware. A request passes through the layers in the order listed.
 pub(super) fn client_stack(
     service: BoxedService,
     limits: &EdgeLimits,
@@ -31,26 +31,28 @@ pub(super) fn client_stack(
 + Sync
 + 'static {
     let stack = ServiceBuilder::new()
-        // Names, times and counts everything below, refusals too: first, so that nothing escapes it.
+        // Request IDs, logs and metrics. It is outermost, so that rejected requests are recorded
+        // too.
         .layer(StepLayer(Observe::new(edge)))
-        // Says in JSON what the layers below refuse, to those who speak HTTP.
+        // Converts errors from the layers below to JSON for HTTP clients.
         .layer(StepLayer(Speak(edge.refuse_http)))
-        // Whose request it is, by the word of a proxy that is believed.
+        // Takes the client's address from a trusted proxy's X-Forwarded-For.
         .layer(StepLayer(Origin(forwarded_for.cloned())))
-        // Takes away what only nodes and proxies may say, before anything else can believe it.
+        // Removes headers that only nodes and proxies may set, before anything else can trust them.
         .layer(StepLayer(Scrub))
-        // Starts the clock.
+        // Starts the request's deadline.
         .layer(StepLayer(EnforceDeadline::new(limits)))
-        // Refuses a message by its announced length, before it is read into memory, and by what
-        // all calls hold there.
+        // Enforces the message size limit, before buffering where possible, and the shared memory
+        // budget.
         .layer(StepLayer(LimitMessages::new(limits, edge)))
-        // Waits until the body is there: until then a request holds no place of others.
+        // Waits for the body, so that a slow sender does not hold an in-flight slot.
         .layer(StepLayer(Receive::new(edge)))
-        // Refuses what is too much, at once, before anybody works on it.
+        // Sheds excess load before any work is done.
         .layer(StepLayer(Admit::new(limits, edge)))
         // Decompresses gRPC messages and delimits those of streams; after admission, because it costs CPU.
         .layer(StepLayer(AssembleMessages::new(limits, edge)))
-        // A panic ends its own call alone; innermost, so that the layers above count and answer it.
+        // Confines a panic to its call. It is innermost, so that the layers above record and format
+        // the error.
         .layer(StepLayer(CatchPanic))
         .service(Bottom(service));
     Stack(Arc::new(stack))

@@ -1,4 +1,4 @@
-//! The edge against good and bad clients, over real sockets.
+//! Tests of the listeners with well-behaved and misbehaving clients, over real sockets.
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -26,10 +26,10 @@ use crate::config::{LogConfig, LogFormat, LogLevel, TlsFiles};
 use crate::telemetry::{LogTarget, start_logs};
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// What the bodies of all calls may hold; those of one client: a quarter.
+/// The memory budget for request bodies. One client may use a quarter of it.
 const BODIES_BYTES: usize = 16 << 20;
 
-/// What the test service does is asked for in the `service` field of a health check.
+/// A test service. The `service` field of a health check selects its behaviour.
 #[derive(Clone, Default)]
 struct Play {
     release: Arc<Notify>,
@@ -56,7 +56,7 @@ impl Health for Play {
         self.most.fetch_max(now, Ordering::SeqCst);
         match request.get_ref().service.as_str() {
             "wait" => self.release.notified().await,
-            // As the pipeline does for whoever shows a token that is valid.
+            // Simulates the pipeline accepting a valid token.
             "token" => request
                 .extensions()
                 .get::<ConnInfo>()
@@ -91,7 +91,7 @@ impl Drop for Guard {
 }
 
 impl Play {
-    /// `/test.Play/…` is the test service; everything else is as it is.
+    /// Returns the service, with `/test.Play/…` as an alias that does not count as a health check.
     fn service(&self) -> BoxedService {
         use tower::ServiceExt;
         let routes = Routes::new(HealthServer::new(self.clone()));
@@ -128,7 +128,7 @@ fn edge() -> Edge {
     }
 }
 
-/// In short, what a server makes of refusals for those who speak HTTP.
+/// A simplified version of the server's conversion of errors for HTTP clients.
 fn refuse_http(refusal: &Status) -> Response<Body> {
     let status = match refusal.code() {
         Code::ResourceExhausted => 413,
@@ -233,7 +233,7 @@ async fn call(
 async fn until(what: &str, mut good: impl FnMut() -> bool) {
     let by = tokio::time::Instant::now() + PATIENCE;
     while !good() {
-        assert!(tokio::time::Instant::now() < by, "never came: {what}");
+        assert!(tokio::time::Instant::now() < by, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -252,7 +252,7 @@ fn assert_refused(status: &Status, code: Code, reason: &str, applied: &str) {
     );
 }
 
-/// Reads until the other side hangs up.
+/// Asserts that the server closes the connection.
 async fn hung_up(mut stream: TcpStream) {
     let mut bytes = Vec::new();
     let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut bytes)).await;
@@ -281,7 +281,7 @@ async fn a_call_is_answered_named_and_counted() {
         server.metric("tenure_requests_total{method=\"/test.Play/Check\",code=\"OK\"} 1")
     })
     .await;
-    // A path that a stranger made up never becomes a label.
+    // An unknown path never becomes a metric label.
     let error = call_path(server.channel().await, "/made.Up/Path", ask(""))
         .await
         .unwrap_err();
@@ -360,7 +360,7 @@ async fn silent_and_slow_clients_are_cut() {
     .await;
 }
 
-/// Sends bytes of HTTP/1.1 and reads until the server hangs up, or has nothing more to say.
+/// Sends raw HTTP/1.1 bytes and reads until the server closes the connection.
 async fn http1(address: SocketAddr, bytes: &[u8]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(bytes).await.unwrap();
@@ -380,26 +380,26 @@ async fn http1_clients_are_answered_in_json_and_bounded() {
         ..EdgeLimits::default()
     };
     let server = plain(limits).await;
-    // A request may be shorter than the preface of HTTP/2: it isn't silence.
+    // A request shorter than the HTTP/2 preface does not count as silence.
     let answer = http1(server.address, b"GET /a HTTP/1.1\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 4"), "{answer}");
     let silent = "tenure_connections_ended_total{listener=\"client\",reason=\"silent\"} 1";
     assert!(!server.metric(silent));
-    // Answered twice over one connection, which ends when it has been idle.
+    // Two requests share one connection, which closes after the idle timeout.
     let twice = "GET /a HTTP/1.1\r\n\r\n".repeat(2);
     let answer = http1(server.address, twice.as_bytes()).await;
     assert_eq!(answer.matches("HTTP/1.1 ").count(), 2, "{answer}");
     assert!(answer.contains("{\"errors\":["), "{answer}");
-    // Half a head doesn't hold a connection.
+    // An incomplete request head does not keep the connection open.
     http1(server.address, b"GET /a HTTP/1.1\r\nhost: a\r\nx-half").await;
-    // A body above the limit: by its announced length, and by what comes.
+    // Oversized bodies are rejected from their Content-Length, with or without `Expect`.
     let waits = "POST /a HTTP/1.1\r\nhost: a\r\nexpect: 100-continue\r\ncontent-length: 65\r\n\r\n";
     let answer = http1(server.address, waits.as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
     let long = "POST /a HTTP/1.1\r\nhost: a\r\ncontent-length: 50000000\r\n\r\n";
     let answer = http1(server.address, long.as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-    // A head above the limit.
+    // An oversized request head.
     let head = format!("GET /a HTTP/1.1\r\nx: {}\r\n\r\n", "a".repeat(9 << 10));
     let answer = http1(server.address, head.as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
@@ -422,11 +422,11 @@ async fn idle_and_old_connections_end() {
         let server = plain(limits).await;
         let channel = server.channel().await;
         call(channel.clone(), "").await.unwrap();
-        until("the end", || {
+        until("the connection to close", || {
             server.metric("tenure_connections{listener=\"client\"} 0")
         })
         .await;
-        // The client connects again and notices nothing.
+        // The client reconnects transparently.
         call(channel, "").await.unwrap();
     }
 }
@@ -471,7 +471,7 @@ async fn overload_is_refused_at_once_and_health_is_not() {
     call(channel, "").await.unwrap();
 }
 
-/// Sends the beginning of a message, and no more.
+/// Returns a request that announces `announced` bytes, sends `sent` of them and then stalls.
 fn half_sent(announced: u32, sent: usize) -> Request<Body> {
     use futures_util::StreamExt;
     let prefix = [&[0][..], &announced.to_be_bytes()].concat();
@@ -485,7 +485,7 @@ fn half_sent(announced: u32, sent: usize) -> Request<Body> {
         .unwrap()
 }
 
-/// Planted bug: nothing is taken from the budget. Caught: none was refused.
+/// Guards against not charging partial bodies to the budget.
 #[tokio::test]
 async fn half_sent_bodies_share_a_budget_and_small_calls_go_on() {
     const SENT: usize = 512 << 10;
@@ -501,18 +501,18 @@ async fn half_sent_bodies_share_a_budget_and_small_calls_go_on() {
             channel.call(half_sent(4 << 20, SENT)).await.unwrap()
         });
     }
-    // No more can be let in than fit; all others are refused.
+    // At most `fit` calls are admitted, and the rest are rejected.
     let fit = Bounds::shared(BODIES_BYTES).each / SENT;
     for _ in 0..calls - fit {
         let answer = tokio::time::timeout(PATIENCE, half.join_next()).await;
-        let answer = answer.expect("a refusal").unwrap().unwrap();
+        let answer = answer.expect("a rejection").unwrap().unwrap();
         let status = Status::from_header_map(answer.headers()).unwrap();
         assert_refused(&status, Code::ResourceExhausted, "OVERLOADED", "no");
     }
     let channel = server.channel().await;
     call(channel.clone(), "").await.unwrap();
     half.shutdown().await;
-    until("the bytes are given back", || {
+    until("the bytes to be released", || {
         server.metric("tenure_requests_inflight 0")
     })
     .await;
@@ -527,7 +527,7 @@ async fn open_streams_are_bounded_and_given_back() {
     })
     .await;
     let channel = server.channel().await;
-    // A stranger's connection would give way.
+    // Authenticate first, because an unauthenticated connection would be preempted.
     call(channel.clone(), "token").await.unwrap();
     let mut grpc = tonic::client::Grpc::new(channel.clone());
     grpc.ready().await.unwrap();
@@ -537,7 +537,7 @@ async fn open_streams_are_bounded_and_given_back() {
     let error = call(channel.clone(), "").await.unwrap_err();
     assert_refused(&error, Code::ResourceExhausted, "OVERLOADED", "no");
     drop(stream);
-    until("the stream's end", || {
+    until("the stream to close", || {
         server.metric("tenure_requests_inflight 0")
     })
     .await;
@@ -553,11 +553,11 @@ async fn deadlines_end_calls() {
     let server = plain(limits.clone()).await;
     let error = call(server.channel().await, "wait").await.unwrap_err();
     assert_refused(&error, Code::DeadlineExceeded, "DEADLINE_EXCEEDED", "maybe");
-    until("the handler's end", || {
+    until("the handler to stop", || {
         server.play.running.load(Ordering::SeqCst) == 0
     })
     .await;
-    // What a client asks for, seen without a client that keeps its own clock.
+    // Call the stack directly, so that a gRPC client's own timer does not fire first.
     for (timeout, code, applied) in [
         ("20m", Code::DeadlineExceeded, "maybe"),
         ("0S", Code::DeadlineExceeded, "no"),
@@ -609,7 +609,7 @@ async fn shutdown_drains_what_is_in_flight() {
     server.stop.cancel();
     let by = tokio::time::Instant::now() + PATIENCE;
     while TcpStream::connect(server.address).await.is_ok() {
-        assert!(tokio::time::Instant::now() < by, "still accepts");
+        assert!(tokio::time::Instant::now() < by, "the listener still accepts connections");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(!server.done.is_finished());
@@ -652,12 +652,12 @@ fn certificate(dir: &Path) -> (TlsFiles, CertificateDer<'static>) {
     )
 }
 
-/// A call over TLS, trusting one certificate.
+/// Makes a call over TLS, trusting only `trusted`.
 async fn call_tls(address: SocketAddr, trusted: &CertificateDer<'static>) -> Result<(), String> {
     call_tls_after(b"", address, trusted).await
 }
 
-/// The same behind some bytes in plain text.
+/// Like [`call_tls`], but sends `preamble` in plaintext before the handshake.
 async fn call_tls_after(
     before: &'static [u8],
     address: SocketAddr,
@@ -698,7 +698,7 @@ async fn certificates_are_replaced_while_running_and_bad_ones_are_not_taken() {
     let server = serve(ListenerTls::Files(files.clone()), EdgeLimits::default()).await;
     let reload = server.tls.clone().unwrap();
     call_tls(server.address, &first).await.unwrap();
-    // A certificate whose key is not there yet.
+    // The new certificate is in place, but its key is not yet.
     let key = std::fs::read(&files.key_file).unwrap();
     let (_, second) = certificate(dir.path());
     let new_key = std::fs::read(&files.key_file).unwrap();
@@ -774,11 +774,11 @@ impl std::io::Write for Captured {
     }
 }
 
-// One thread: the subscriber is the thread's own.
+// Uses a single-threaded runtime, because the subscriber is thread-local.
 #[tokio::test]
 async fn no_metadata_value_reaches_the_log_at_trace() {
-    // In a process of its own: which callsites interest a subscriber is kept for the whole
-    // process, and the tests on other threads have others or none.
+    // Re-run in a separate process. `tracing` caches callsite interest globally, and concurrent
+    // tests use other subscribers or none.
     const ALONE: &str = "TENURE_TEST_ALONE";
     if std::env::var_os(ALONE).is_none() {
         let own = std::env::current_exe().unwrap();
@@ -820,7 +820,7 @@ async fn no_metadata_value_reaches_the_log_at_trace() {
             let _ = call_path(channel.clone(), path, request).await;
         }
     }
-    // The same over the other protocol: in the path, the query, the headers and the body.
+    // Repeat over HTTP/1.1, with the canary in the path, query, headers and body.
     for verb in ["GET", "POST", "hvs.canary"] {
         let request = format!(
             "{verb} /v1/hvs.canary?token=hvs.canary HTTP/1.1\r\nhost: hvs.canary\r\nconnection: \

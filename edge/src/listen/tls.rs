@@ -1,5 +1,5 @@
-//! TLS of the client port: loaded from files, replaced while running. A bad new file never
-//! replaces a good old one. Never logs a key.
+//! TLS for client listeners. Certificates are loaded from files and reloaded at runtime. Invalid
+//! new files never replace working ones, and keys are never logged.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -16,45 +16,45 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{TlsFiles, TlsVersion, is_named};
 use crate::limits::FILE_BYTES_MAX;
 
-/// What is spoken inside TLS. `http/1.1` joins when something answers it: offering it now would
-/// turn a clear handshake error into a broken connection.
+/// The application protocols offered through ALPN, in order of preference.
 const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// Why TLS could not be set up.
+/// An error from loading the TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file can't be read.
-    #[error("{key}: {}: {source}", path.display())]
+    /// A file could not be read.
+    #[error("{key}: failed to read {}: {source}", path.display())]
     Read {
-        /// The configuration key.
+        /// The configuration key that names the file.
         key: &'static str,
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// A file doesn't hold what it should.
+    /// A file's content is invalid.
     #[error("{key}: {}: {problem}", path.display())]
     Content {
-        /// The configuration key.
+        /// The configuration key that names the file.
         key: &'static str,
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// The parts don't fit together (a key of another certificate, for example).
-    #[error("certificate and key: {0}")]
+    /// rustls rejected the configuration, for example because the key does not match the
+    /// certificate.
+    #[error("invalid TLS certificate or key: {0}")]
     Mismatch(#[from] rustls::Error),
-    /// The reading thread was cut off.
-    #[error("interrupted")]
+    /// The task that loads the files was cancelled or panicked.
+    #[error("loading the TLS files was interrupted")]
     Interrupted,
 }
 
-/// What a file looked like when it was read; enough to see that it was replaced.
+/// The modification time, size and inode of each file, for detecting changes.
 type Stamp = Vec<Option<(SystemTime, u64, u64)>>;
 
-/// The TLS of one listener. Clones share it; the clone that the caller keeps is its reload handle.
+/// A listener's reloadable TLS configuration. Clones share it, so any clone can trigger a reload.
 #[derive(Clone)]
 pub struct TlsReload {
     inner: Arc<Inner>,
@@ -75,7 +75,7 @@ impl std::fmt::Debug for TlsReload {
 }
 
 impl TlsReload {
-    /// Loads the files for the first time. Blocks on the disk.
+    /// Loads the files for the first time. Performs blocking I/O.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         let seen = stamp(&files);
         let config = build(&files)?;
@@ -90,13 +90,13 @@ impl TlsReload {
         })
     }
 
-    /// The configuration for the next handshake.
+    /// Returns the configuration for the next handshake.
     pub(super) fn current(&self) -> Arc<ServerConfig> {
         self.inner.current.load_full()
     }
 
-    /// Reads the files again (on SIGHUP), or others that are named instead. On an error the old
-    /// certificate stays in use, and the files that it came from are looked at.
+    /// Reloads the current files, as on SIGHUP, or switches to `replacement`. On failure, the old
+    /// certificate stays in use and its files are still watched.
     pub async fn reload(&self, instead: Option<TlsFiles>) -> Result<(), TlsError> {
         let this = self.clone();
         let reloaded = tokio::task::spawn_blocking(move || {
@@ -113,7 +113,8 @@ impl TlsReload {
     }
 
     fn reload_now(&self, stamp: Stamp) -> Result<(), TlsError> {
-        // Remembered also on failure: one bad file is reported once, not at every look.
+        // Record the stamp even on failure, so that a bad file is reported once and not on every
+        // poll.
         *self
             .inner
             .seen
@@ -138,7 +139,7 @@ impl TlsReload {
         Some(self.reload_now(now))
     }
 
-    /// Looks at the files every so often, until told to stop.
+    /// Polls the files for changes until `stop` is cancelled.
     pub(super) async fn watch(self, stop: CancellationToken) {
         let interval = || self.inner.files.load().reload_interval;
         while stop
@@ -148,9 +149,9 @@ impl TlsReload {
         {
             let this = self.clone();
             match tokio::task::spawn_blocking(move || this.reload_if_changed()).await {
-                Ok(Some(Ok(()))) => tracing::info!("new TLS certificate in use"),
+                Ok(Some(Ok(()))) => tracing::info!("reloaded the TLS certificate"),
                 Ok(Some(Err(error))) => {
-                    tracing::error!(%error, "new TLS files are not usable, the old ones stay in use");
+                    tracing::error!(%error, "failed to reload the TLS files; the previous certificate stays in use");
                 }
                 Ok(None) | Err(_) => {}
             }
@@ -174,7 +175,7 @@ fn stamp(files: &TlsFiles) -> Stamp {
 fn warn_if_readable_by_all(key: &Path) {
     let mode = std::fs::metadata(key).map(|meta| meta.permissions().mode());
     if mode.is_ok_and(|mode| mode & 0o004 != 0) {
-        tracing::warn!(file = %key.display(), "the TLS key is readable by every user of this machine");
+        tracing::warn!(file = %key.display(), "the TLS key file is readable by all users");
     }
 }
 
@@ -184,8 +185,8 @@ fn build(files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let key = PrivateKeyDer::from_pem_slice(&key_pem).map_err(|_| TlsError::Content {
         key: "tls_key_file",
         path: files.key_file.clone(),
-        // The parser's own words are left out: they may quote the file.
-        problem: "holds no private key in PEM form".into(),
+        // Omit the parser's message, which may quote the key file.
+        problem: "the file contains no PEM private key".into(),
     })?;
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     if let Some(names) = &files.cipher_suites {
@@ -238,9 +239,9 @@ fn certificates(key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'st
     let pem = read(key, path)?;
     let certificates = CertificateDer::pem_slice_iter(&pem)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|e| content(format!("not PEM: {e}")))?;
+        .map_err(|e| content(format!("invalid PEM: {e}")))?;
     if certificates.is_empty() {
-        return Err(content("holds no certificate in PEM form".into()));
+        return Err(content("the file contains no PEM certificate".into()));
     }
     Ok(certificates)
 }
@@ -252,7 +253,7 @@ fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
         source,
     };
     if std::fs::metadata(path).map_err(error)?.len() > FILE_BYTES_MAX {
-        return Err(error(std::io::Error::other("too large")));
+        return Err(error(std::io::Error::other("the file is too large")));
     }
     std::fs::read(path).map_err(error)
 }

@@ -1,4 +1,4 @@
-//! Lines as Vault's agent writes them, because its users look for them:
+//! Formats log lines like Vault Agent, because its users search for them:
 //! `2026-03-06T03:12:47.616123Z [INFO]  sink.file: token written: path=/run/token`.
 
 use std::fmt::{self, Write};
@@ -13,10 +13,10 @@ use tracing_subscriber::{
     registry::LookupSpan,
 };
 
-/// What the targets of the agent's own modules begin with.
+/// The target prefix of the agent's modules.
 const AGENT: &str = "tenure_agent::";
 
-/// Writes such lines.
+/// A `tracing` event formatter for Vault Agent's log format.
 pub(super) struct AgentLines;
 
 impl<S, N> FormatEvent<S, N> for AgentLines
@@ -46,13 +46,13 @@ where
     }
 }
 
-/// `tenure_agent::sink::file` is `sink.file`.
+/// Converts a target such as `tenure_agent::sink::file` to `sink.file`.
 fn module(target: &str) -> String {
     let target = target.strip_prefix(AGENT).unwrap_or(target);
     target.replace("::", ".")
 }
 
-/// The message and the fields of an event.
+/// Collects the message and fields of an event.
 #[derive(Default)]
 struct Said {
     message: String,
@@ -76,9 +76,9 @@ impl Said {
             return;
         }
         let is_plain = |c: char| !c.is_whitespace() && !c.is_control() && c != '"';
-        // What was written as it looks to Rust has its quotes already.
+        // A `Debug`-formatted string is already quoted.
         let is_quoted = value.starts_with('"') && !value.contains(char::is_control);
-        // Writing into a string doesn't fail.
+        // Writing to a `String` cannot fail.
         let _ = match is_quoted || value.chars().all(is_plain) {
             true => write!(self.fields, " {}={value}", field.name()),
             false => write!(self.fields, " {}={value:?}", field.name()),

@@ -1,7 +1,9 @@
-//! Logs: lines to standard error or output, written by a thread of their own. Logging never blocks:
-//! a slow output loses lines, which are counted. Other crates are heard at WARN (INFO when ours is
-//! at DEBUG or TRACE) and no lower: below that they write down headers and frames. What repeats is
-//! left out and counted (`repeats`).
+//! Logging to standard error or standard output through a dedicated writer thread.
+//!
+//! Logging never blocks: if the output is slow, lines are dropped and counted. Dependencies log at
+//! WARN and above, or INFO when Tenure's level is DEBUG or TRACE. They never log below that, where
+//! they would print headers and frames. The `repeats` module suppresses and counts repeated
+//! messages.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,12 +25,12 @@ use super::repeats::{self, Repeats, Sparing};
 use crate::config::{LogConfig, LogFormat, LogLevel};
 use crate::limits::{LOG_FLUSH_MS_MAX, LOG_QUEUE_LINES_MAX, LOG_REPEATS_LOOK_MS};
 
-/// Our own crates' targets begin so.
+/// The target prefix of Tenure's crates.
 pub(super) const OURS: &str = "tenure";
 
-/// Where lines go.
+/// The destination of log lines.
 pub enum LogTarget {
-    /// Standard error: the default, where service managers look.
+    /// Standard error. This is the default, which service managers capture.
     Stderr,
     /// Standard output.
     Stdout,
@@ -46,7 +48,7 @@ impl std::fmt::Debug for LogTarget {
     }
 }
 
-/// Changes the level while running, and writes out what waits at the end.
+/// A handle for changing the log level at runtime and flushing the log on exit.
 #[derive(Debug)]
 pub struct LogHandle {
     level: reload::Handle<Targets, Registry>,
@@ -54,7 +56,7 @@ pub struct LogHandle {
     repeats: Repeats,
 }
 
-/// The lines that wait for the writing thread.
+/// The queue of lines for the writer thread.
 #[derive(Debug)]
 struct Queue {
     sender: SyncSender<Box<[u8]>>,
@@ -64,19 +66,20 @@ struct Queue {
 }
 
 impl LogHandle {
-    /// Sets the level.
+    /// Sets the log level.
     pub fn set_level(&self, level: LogLevel) {
         if let Err(error) = self.level.reload(filter(level)) {
-            tracing::error!(%error, "the log level can't be changed");
+            tracing::error!(%error, "failed to change the log level");
         }
     }
 
-    /// Lines lost so far.
+    /// Returns the number of lines dropped so far.
     pub fn dropped(&self) -> u64 {
         self.queue.dropped.get()
     }
 
-    /// Waits, with a bound, until the lines of now are written. Blocks: for the end of the process.
+    /// Blocks until the lines queued so far are written, or a timeout passes. Call it when the
+    /// process exits.
     pub fn flush(&self) {
         repeats::tell(self.repeats.all());
         let goal = self.queue.queued.load(Ordering::Acquire);
@@ -87,20 +90,20 @@ impl LogHandle {
     }
 }
 
-/// Makes standard error the log of the whole process, its panics included.
+/// Installs a global logger that writes to standard error, and routes panics to it.
 ///
 /// # Errors
-/// The thread that writes it can't be started.
+/// The writer thread could not be started.
 pub fn install_logs(config: LogConfig, metrics: &Metrics) -> io::Result<LogHandle> {
     let (subscriber, logs) = start_logs(config, LogTarget::Stderr, metrics)?;
-    // Whoever comes second in one process keeps the first one's log.
+    // If a global logger is already installed, keep it.
     let _ = tracing::subscriber::set_global_default(subscriber);
     install_panic_hook();
     Ok(logs)
 }
 
-/// Makes the subscriber and its writing thread. The caller installs it:
-/// `tracing::subscriber::set_global_default(subscriber)`.
+/// Creates a subscriber and starts its writer thread. The caller must install it, such as with
+/// `tracing::subscriber::set_global_default`.
 pub fn start_logs(
     config: LogConfig,
     target: LogTarget,
@@ -172,7 +175,7 @@ fn filter(level: LogLevel) -> Targets {
     };
     Targets::new()
         .with_default(others)
-        // It tells every option at each start, as a warning.
+        // RocksDB logs all of its options as warnings at every start.
         .with_target("rocksdb", LevelFilter::ERROR)
         .with_target(OURS, ours)
 }
@@ -185,7 +188,7 @@ fn write_lines(
 ) {
     let look_every = Duration::from_millis(LOG_REPEATS_LOOK_MS);
     let mut looked = Instant::now();
-    // An output that fails (a closed pipe) must not end the process or the thread.
+    // A failing output, such as a closed pipe, must not stop the thread or the process.
     loop {
         let now = Instant::now();
         if now.duration_since(looked) >= look_every {
@@ -203,7 +206,7 @@ fn write_lines(
     }
 }
 
-/// Makes a writer for each event.
+/// Creates a writer for each event.
 #[derive(Clone, Debug)]
 struct Lines(Arc<Queue>);
 
@@ -218,7 +221,7 @@ impl<'a> MakeWriter<'a> for Lines {
     }
 }
 
-/// One event on its way; queued when dropped.
+/// Buffers one formatted event, and queues it on drop.
 struct Line {
     queue: Arc<Queue>,
     bytes: Vec<u8>,
@@ -255,8 +258,8 @@ impl Drop for Line {
     }
 }
 
-/// Sends panics to the log instead of standard error. A formatted message is left out: it may show
-/// a value; a literal can't.
+/// Routes panics to the log instead of standard error. A formatted panic message is withheld,
+/// because it may contain a secret. A string literal cannot.
 fn install_panic_hook() {
     static ONCE: Mutex<bool> = Mutex::new(false);
     let mut done = ONCE.lock().unwrap_or_else(PoisonError::into_inner);
@@ -282,7 +285,7 @@ fn install_panic_hook() {
 mod tests {
     use super::*;
 
-    /// A writer that blocks until it is let go, and keeps what was written.
+    /// A writer that blocks until it is released, and records what was written.
     struct Stuck(Receiver<()>, Arc<Mutex<Vec<u8>>>);
 
     impl Write for Stuck {
@@ -314,7 +317,7 @@ mod tests {
                 tracing::debug!(target: "tenure_test", n, "line");
             }
         });
-        // One line may be with the writer.
+        // The writer thread may already have taken one line from the queue.
         assert!(
             (extra as u64 - 1..=extra as u64).contains(&handle.dropped()),
             "{}",
@@ -385,7 +388,7 @@ mod tests {
             let text = String::from_utf8(seen.lock().unwrap().clone()).unwrap();
             let lines = |part: &str| text.lines().filter(|line| line.contains(part)).count();
             assert_eq!(lines("asked for"), 1_000);
-            // One for each peer, and at the end one for each with the count.
+            // One line per peer, plus one summary per peer at the end.
             assert_eq!(lines("no answer"), 4, "{text}");
             let counted = text.lines().filter(|line| line.contains("left_out"));
             let counted: Vec<_> = counted.filter(|line| line.contains("999")).collect();

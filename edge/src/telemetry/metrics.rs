@@ -1,5 +1,5 @@
-//! The metrics, all named `tenure_*` with their unit. One registry for the process; other modules
-//! add theirs with [`Metrics::register`].
+//! The process's Prometheus metrics. Names start with `tenure_` and include their unit. Other
+//! modules add their own metrics with [`Metrics::register`].
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,8 +14,8 @@ use prometheus_client::registry::{Registry, Unit};
 use tenure_places::Full;
 use tonic::Code;
 
-/// Upper ends of the latency buckets: from a cached read (0.1 ms) to a call that waits for an
-/// election (a second) and the default deadline.
+/// The upper bounds of the latency buckets. They range from a cached read (0.1 ms), through a call
+/// that waits for an election (1 s), to the default deadline.
 const LATENCY_SECONDS: [f64; 15] = [
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0,
     10.0, 90.0,
@@ -26,7 +26,7 @@ const LATENCY_SECONDS: [f64; 15] = [
 pub struct MethodName(pub(crate) Arc<str>);
 
 impl MethodName {
-    /// The path.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -66,22 +66,22 @@ struct ReasonLabels {
     reason: &'static str,
 }
 
-/// Why a request, or a stream, was refused by load.
+/// The reason why a request or stream was shed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shed {
-    /// The node is at its limit of requests.
+    /// The node is at its in-flight request limit.
     Full,
-    /// The client has its share of them.
+    /// The client has reached its share of that limit.
     Share,
-    /// Too many requests wait for their bodies.
+    /// Too many request bodies are still arriving.
     Arriving,
-    /// A body didn't come in time.
+    /// A request body did not arrive in time.
     Slow,
-    /// Bodies hold too much memory.
+    /// Request bodies have exhausted their memory budget.
     Bytes,
-    /// Answers that nobody reads hold too much memory.
+    /// Unread responses have exhausted their memory budget.
     Answers,
-    /// There are too many streams.
+    /// The stream limit is reached.
     Streams,
 }
 
@@ -120,7 +120,7 @@ impl Shed {
 
 type ByCall<M, C = fn() -> M> = Family<CallLabels, M, C>;
 
-/// The metrics of the process.
+/// The process's metric registry and listener metrics.
 pub struct Metrics {
     registry: Mutex<Registry>,
     requests: ByCall<Counter>,
@@ -147,7 +147,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Makes the registry with everything that the edge counts.
+    /// Creates the registry and registers the listener and log metrics.
     pub fn new() -> Self {
         let metrics = Self {
             registry: Mutex::new(Registry::with_prefix("tenure")),
@@ -168,24 +168,24 @@ impl Metrics {
         metrics.register(|registry| {
             registry.register(
                 "requests",
-                "Requests by method and code",
+                "Completed requests, by method and status code",
                 metrics.requests.clone(),
             );
             registry.register_with_unit(
                 "request_duration",
-                "Time from the head of a request to the last byte of its answer",
+                "Time from receiving a request's headers to sending the last byte of its response",
                 Unit::Seconds,
                 metrics.latency.clone(),
             );
             let inflight = metrics.inflight.clone();
             registry.register(
                 "requests_inflight",
-                "Requests not wholly answered",
+                "Requests whose response is not fully sent",
                 inflight,
             );
             registry.register(
                 "requests_shed",
-                "Requests and streams refused by load, by reason",
+                "Requests and streams rejected by load shedding, by reason",
                 metrics.shed.clone(),
             );
             registry.register(
@@ -198,7 +198,7 @@ impl Metrics {
             let refused = metrics.connections_refused.clone();
             registry.register(
                 "connections_ended",
-                "Connections ended by this side",
+                "Connections rejected or closed by the listener, by reason",
                 refused,
             );
             registry.register(
@@ -209,25 +209,25 @@ impl Metrics {
             let dropped = metrics.log_lines_dropped.clone();
             registry.register(
                 "log_lines_dropped",
-                "Log lines lost to a slow output",
+                "Log lines dropped because the output was too slow",
                 dropped,
             );
         });
         metrics
     }
 
-    /// Adds metrics of another module. Names get the prefix `tenure_`; labels must come from
-    /// closed sets and hold nothing that a user chose.
+    /// Registers another module's metrics. Names get the prefix `tenure_`. Label values must come
+    /// from fixed sets, never from user input.
     pub fn register(&self, add: impl FnOnce(&mut Registry)) {
         add(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// The counter that the log output counts its losses in.
+    /// Returns the counter of dropped log lines.
     pub(super) fn log_lines_dropped(&self) -> Counter {
         self.log_lines_dropped.clone()
     }
 
-    /// Everything in the text format of Prometheus (OpenMetrics).
+    /// Encodes all metrics in the OpenMetrics text format.
     pub fn encode(&self) -> Result<String, fmt::Error> {
         let mut text = String::new();
         let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
@@ -247,7 +247,7 @@ impl Metrics {
             .observe(took.as_secs_f64());
     }
 
-    /// Counts a request that was refused by load.
+    /// Counts a request that was shed.
     pub fn shed(&self, why: Shed) {
         let reason = why.as_str();
         self.shed.get_or_create(&ReasonLabels { reason }).inc();
@@ -259,7 +259,7 @@ impl Metrics {
         InflightGuard(self.inflight.clone())
     }
 
-    /// The counters of one listener.
+    /// Returns the metrics of the named listener.
     pub(crate) fn listener(self: &Arc<Self>, name: &'static str) -> ListenerMetrics {
         ListenerMetrics {
             metrics: self.clone(),
@@ -268,7 +268,7 @@ impl Metrics {
     }
 }
 
-/// A request in flight.
+/// Counts a request as in flight until it is dropped.
 #[derive(Debug)]
 pub struct InflightGuard(Gauge);
 
@@ -278,7 +278,7 @@ impl Drop for InflightGuard {
     }
 }
 
-/// The counters of one listener.
+/// The connection metrics of one listener.
 #[derive(Clone, Debug)]
 pub struct ListenerMetrics {
     metrics: Arc<Metrics>,
@@ -308,37 +308,37 @@ impl ListenerMetrics {
             .inc();
     }
 
-    /// A connection for which there was no room: all are in use, or its client has its share.
+    /// Counts a connection that was rejected because the listener or the client's share was full.
     pub(crate) fn rejected(&self, full: Full) {
         self.ended(full.as_str());
     }
 
-    /// A connection whose place was given to a newer one.
+    /// Counts a connection that was preempted.
     pub(crate) fn gave_way(&self) {
         self.ended("gave_way");
     }
 
-    /// A connection that doesn't begin as the PROXY protocol wants it.
+    /// Counts a connection that failed the PROXY protocol checks.
     pub(crate) fn not_proxied(&self) {
         self.ended("proxy_protocol");
     }
 
-    /// A connection that was cut with calls on it.
+    /// Counts a connection that was closed forcibly.
     pub(crate) fn cut(&self) {
         self.ended("cut");
     }
 
-    /// A connection that said nothing in time.
+    /// Counts a connection that sent nothing before the handshake timeout.
     pub(crate) fn silent(&self) {
         self.ended("silent");
     }
 
-    /// The system refused an accept.
+    /// Counts a failed `accept`.
     pub(crate) fn accept_failed(&self) {
         self.ended("accept_failed");
     }
 
-    /// A handshake that failed.
+    /// Counts a failed TLS handshake.
     pub(crate) fn tls_failed(&self, reason: &'static str) {
         let labels = ListenerReasonLabels {
             listener: self.name,
@@ -348,7 +348,7 @@ impl ListenerMetrics {
     }
 }
 
-/// An open connection.
+/// Counts a connection as open until it is dropped.
 #[derive(Debug)]
 pub struct ConnectionGuard(Gauge);
 

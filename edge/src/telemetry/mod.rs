@@ -1,5 +1,5 @@
-//! What a process tells about itself: logs and metrics. Never a secret, a name or a value of a
-//! user; labels come from closed sets.
+//! Logs and metrics. They never contain secrets or user-supplied names or values, and metric labels
+//! come from fixed sets.
 
 mod agent_lines;
 mod logs;

@@ -1,6 +1,6 @@
-//! Log lines that say the same again and again: a peer that is away fails every call to it, for days.
-//! A message is written at most once a minute, with the number of those that were left out before it.
-//! What is asked for by DEBUG or TRACE is written each time.
+//! Suppresses repeated log messages. A peer that is down can fail every call for days, so a warning
+//! or error is logged at most once a minute, with the number of suppressed repeats. DEBUG and TRACE
+//! messages are never suppressed.
 
 use std::{
     collections::HashMap,
@@ -22,31 +22,32 @@ use crate::limits::{
     LOG_REPEATS_KEPT_MAX,
 };
 
-/// How often one message is written before it waits for its minute.
+/// The deduplication window.
 const EVERY: Duration = Duration::from_millis(LOG_REPEAT_MS);
-/// Numbers of so many digits say when or how much, and not what: a time, a port, an index.
+/// Numbers with at least this many digits are ignored when comparing messages. They are usually
+/// times, ports or indexes.
 const DIGITS_OF_MEASURE: usize = 4;
 
-/// What was written lately.
+/// Tracks recently logged messages.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Repeats(Arc<Mutex<Lately>>);
 
 #[derive(Debug, Default)]
 struct Lately {
-    /// By the place in the program and the text.
+    /// Counts by call site and text fingerprint.
     messages: HashMap<(Identifier, u64), Message>,
-    /// By the place alone: texts that are never quite the same are bounded, too.
+    /// Counts by call site only, which also limits messages whose text always differs.
     places: HashMap<Identifier, Count>,
 }
 
 #[derive(Debug)]
 struct Message {
     count: Count,
-    /// The beginning of its text, for the word at its end.
+    /// The start of the text, for the summary line.
     text: String,
 }
 
-/// The lines of one minute.
+/// The number of lines written and suppressed in one window.
 #[derive(Debug)]
 struct Count {
     since: Instant,
@@ -67,7 +68,8 @@ impl Count {
         now.saturating_duration_since(self.since) >= EVERY
     }
 
-    /// Counts a line: how many were left out before it, or none if it is left out itself.
+    /// Counts one line. Returns the number of lines suppressed before it, or `None` if it is
+    /// suppressed too.
     fn take(&mut self, now: Instant, most: u32) -> Option<u64> {
         if self.is_over(now) {
             let left_out = std::mem::take(&mut self.left_out);
@@ -84,7 +86,7 @@ impl Count {
     }
 }
 
-/// A message that was left out and didn't come again.
+/// A message that was suppressed and has stopped repeating.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Ended {
     pub text: String,
@@ -96,7 +98,8 @@ impl Repeats {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether an event is written, and how many like it were left out before.
+    /// Returns the number of similar events suppressed before `event`, or `None` if it is
+    /// suppressed too.
     fn judge(&self, event: &Event<'_>, now: Instant) -> Option<u64> {
         let metadata = event.metadata();
         let Some(most) = most_of(metadata) else {
@@ -110,7 +113,7 @@ impl Repeats {
         let Lately { messages, places } = &mut *lately;
         let known = messages.contains_key(&key);
         if !known && messages.len() >= LOG_REPEATS_KEPT_MAX {
-            // What is left out of these is told by their places.
+            // Evict expired messages. The call site limit still applies to untracked ones.
             messages.retain(|_, message| !message.count.is_over(now));
         }
         let said = if known || messages.len() < LOG_REPEATS_KEPT_MAX {
@@ -127,12 +130,12 @@ impl Repeats {
         Some(said + of_place)
     }
 
-    /// Forgets what didn't come again within its minute, and gives what was left out of it.
+    /// Removes the messages whose window has passed, and returns those with suppressed repeats.
     pub(super) fn ended(&self, now: Instant) -> Vec<Ended> {
         self.forget(|message| message.count.is_over(now))
     }
 
-    /// Forgets all, and gives what was left out.
+    /// Removes all messages, and returns those with suppressed repeats.
     pub(super) fn all(&self) -> Vec<Ended> {
         self.forget(|_| true)
     }
@@ -149,19 +152,19 @@ impl Repeats {
     }
 }
 
-/// How often the same text may come in a minute; `None`: always.
+/// Returns how often the same text may be logged per window. `None` means no limit.
 fn most_of(metadata: &Metadata<'_>) -> Option<u32> {
     match *metadata.level() {
         _ if metadata.target() == module_path!() => None,
         Level::WARN | Level::ERROR => Some(1),
-        // Sealed, open, sealed: each is news.
+        // State changes such as sealed, unsealed, sealed are each worth logging.
         Level::INFO if metadata.target().starts_with(OURS) => Some(LOG_NEWS_PER_MINUTE),
         Level::INFO => Some(1),
         Level::DEBUG | Level::TRACE => None,
     }
 }
 
-/// The same for texts that differ in times, ports and indexes alone.
+/// Hashes `text`, ignoring long numbers such as times, ports and indexes.
 fn fingerprint(text: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     let mut rest = text;
@@ -179,7 +182,7 @@ fn fingerprint(text: &str) -> u64 {
     hasher.finish()
 }
 
-/// The message and the fields of an event. It goes where the line goes, and nowhere else.
+/// The message and fields of an event. The text is only ever written to the log.
 struct Text(String);
 
 impl Text {
@@ -194,7 +197,7 @@ impl Text {
 impl Visit for Text {
     fn record_debug(&mut self, field: &tracing::field::Field, value: &dyn fmt::Debug) {
         let space = if self.0.is_empty() { "" } else { " " };
-        // Writing into a string doesn't fail.
+        // Writing to a `String` cannot fail.
         let _ = match field.name() {
             "message" => write!(self.0, "{space}{value:?}"),
             name => write!(self.0, "{space}{name}={value:?}"),
@@ -202,7 +205,7 @@ impl Visit for Text {
     }
 }
 
-/// Writes events by `inner`, but for those that repeat.
+/// Formats events with `inner`, and suppresses repeats.
 pub(super) struct Sparing<F> {
     pub inner: F,
     pub repeats: Repeats,
@@ -222,7 +225,7 @@ where
         event: &Event<'_>,
     ) -> fmt::Result {
         let left_out = match self.repeats.judge(event, Instant::now()) {
-            // An event without a line: the writer passes it over.
+            // Produce no output. The writer skips empty lines.
             None => return Ok(()),
             Some(0) => return self.inner.format_event(context, writer, event),
             Some(left_out) => left_out,
@@ -238,10 +241,10 @@ where
     }
 }
 
-/// Says what was left out of messages that came no more.
+/// Logs a summary for each suppressed message that has stopped repeating.
 pub(super) fn tell(ended: Vec<Ended>) {
     for Ended { text, left_out } in ended {
-        tracing::warn!(left_out, text, "a message came again, and was left out");
+        tracing::warn!(left_out, text, "suppressed repeats of a log message");
     }
 }
 

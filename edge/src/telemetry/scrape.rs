@@ -1,4 +1,5 @@
-//! `GET /metrics` over plain HTTP/1, for Prometheus. Serves nothing else and takes no body.
+//! Serves `GET /metrics` over plain HTTP/1 for Prometheus. It has no other routes and reads no
+//! request body.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -20,10 +21,10 @@ use tokio_util::sync::CancellationToken;
 use super::Metrics;
 use crate::limits::{ACCEPT_BACKOFF_MS, METRICS_CONNECTIONS_MAX, METRICS_REQUEST_MS_MAX};
 
-/// The media type of what the registry writes.
+/// The media type of the encoded metrics.
 pub const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// A metrics listener that is bound and not yet served.
+/// A metrics listener that is bound but not yet serving.
 #[derive(Debug)]
 pub struct MetricsListener {
     tcp: TcpListener,
@@ -38,13 +39,13 @@ impl MetricsListener {
         Ok(Self { tcp, address })
     }
 
-    /// Where it listens, the port resolved.
+    /// Returns the bound address, with the actual port.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 }
 
-/// Serves metrics until `stop` is cancelled. One request a connection, each within a bound.
+/// Serves metrics until `stop` is cancelled. Each connection gets one request, with a timeout.
 pub fn serve_metrics(
     listener: MetricsListener,
     metrics: Arc<Metrics>,
@@ -66,7 +67,8 @@ async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: Cancellat
             tokio::time::sleep(Duration::from_millis(ACCEPT_BACKOFF_MS)).await;
             continue;
         };
-        // A scraper asks at once: who has waited longest gives way to it.
+        // A real scraper sends its request immediately, so the oldest connection is the one to
+        // preempt.
         let signal = Arc::new(PreemptionSignal::default());
         let from = Network::of(Some(from.ip()));
         let Ok(place) = places.take_preemptible(from, Claim::Any, signal.clone()) else {
@@ -83,7 +85,7 @@ async fn serve(listener: MetricsListener, metrics: Arc<Metrics>, stop: Cancellat
                 .header_read_timeout(bound)
                 .keep_alive(false)
                 .serve_connection(TokioIo::new(stream), answer);
-            // How a scrape ends is the scraper's concern.
+            // Connection errors are ignored; the scraper reports its own failures.
             tokio::select! {
                 () = stop.cancelled() => {}
                 () = signal.preempted() => {}
@@ -101,18 +103,18 @@ fn respond<B>(request: &Request<B>, metrics: &Metrics) -> Response<Full<Bytes>> 
             Err(_) => (
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "text/plain",
-                "can't encode\n".to_owned(),
+                "failed to encode metrics\n".to_owned(),
             ),
         },
         (_, "/metrics") => (
             StatusCode::METHOD_NOT_ALLOWED,
             "text/plain",
-            "only GET\n".to_owned(),
+            "method not allowed; use GET\n".to_owned(),
         ),
         _ => (
             StatusCode::NOT_FOUND,
             "text/plain",
-            "only /metrics\n".to_owned(),
+            "not found; use /metrics\n".to_owned(),
         ),
     };
     let mut response = Response::new(Full::from(body));

@@ -1,17 +1,18 @@
-//! The text of the metrics in the JSON of Vault and OpenBao.
+//! Converts OpenMetrics text to the JSON metrics format of Vault and OpenBao.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-/// What of a histogram Vault and OpenBao show.
+/// The parts of a histogram that Vault's format includes.
 #[derive(Default)]
 struct Sample {
     count: f64,
     sum: f64,
 }
 
-/// The metrics as Vault and OpenBao write them: gauges, counters, and of histograms count, sum and mean.
+/// Converts encoded metrics to Vault's JSON format: gauges, counters, and each histogram's count,
+/// sum and mean.
 pub fn summary(text: &str) -> Value {
     let mut kinds: BTreeMap<&str, &str> = BTreeMap::new();
     let (mut gauges, mut counters) = (Vec::new(), Vec::new());
@@ -56,7 +57,7 @@ pub fn summary(text: &str) -> Value {
     })
 }
 
-/// Name, labels and value of a line.
+/// Splits a sample line into its name, labels and value.
 fn taken_apart(line: &str) -> Option<(&str, &str, f64)> {
     if line.starts_with('#') {
         return None;
@@ -69,7 +70,7 @@ fn taken_apart(line: &str) -> Option<(&str, &str, f64)> {
     Some((name, labels, value.parse().ok()?))
 }
 
-/// Labels of ours come from closed sets: none of their values holds a quote or a comma.
+/// Parses a label list. Tenure's label values come from fixed sets and contain no quotes or commas.
 fn labels_of(text: &str) -> Value {
     let pairs = text.split(',').filter_map(|pair| pair.split_once('='));
     let pairs = pairs.map(|(name, value)| (name.to_owned(), value.trim_matches('"').into()));

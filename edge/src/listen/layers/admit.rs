@@ -1,5 +1,6 @@
-//! Load shedding: what can't be worked on now is refused now. A queue would answer too late. A client
-//! (an address, and a token, whatever it is worth) has its share; some places are kept for operators.
+//! Load shedding. Requests above the limits are rejected immediately, because a queue would only
+//! respond too late. Each client address and each token, valid or not, is limited to a share of the
+//! capacity, and some capacity is reserved for operators.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -19,8 +20,8 @@ use super::{BodyBudget, Next, Step};
 use crate::limits::{EdgeLimits, HEALTH_CALLS_MAX};
 use crate::telemetry::{Metrics, Shed};
 
-/// Health has a bound of its own: a busy node must not look like a dead one, and who asks for
-/// health alone must not be able to fill it.
+/// Returns whether the request is a health check. Health checks have a separate limit, so that a
+/// busy node does not look dead and health checks cannot crowd out other requests.
 fn is_health(request: &Request<Body>) -> bool {
     let path = request.uri().path();
     match Protocol::of(request) {
@@ -34,7 +35,8 @@ fn is_health(request: &Request<Body>) -> bool {
     }
 }
 
-/// What key holders need when a node is sealed, and can ask for without a token.
+/// Returns whether the request is one that key holders need on a sealed node, and that requires no
+/// token.
 fn is_for_operators(request: &Request<Body>) -> bool {
     matches!(
         request.uri().path(),
@@ -48,7 +50,8 @@ fn is_for_operators(request: &Request<Body>) -> bool {
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct Admit {
     running: Places<Network>,
-    /// The same calls by the hash of their token: one that calls from everywhere has its share, too.
+    /// The same calls by token hash, so that a token used from many addresses is still limited to
+    /// one share.
     running_of_token: Places<u64>,
     open: Places<Network>,
     bodies: BodyBudget,
@@ -58,7 +61,7 @@ pub(in crate::listen) struct Admit {
     metrics: Arc<Metrics>,
 }
 
-/// What a call holds until the head of its answer, and until the last byte.
+/// A call's slots: those held until the response headers, and the one held until the last byte.
 type Entered = ((Place<Network>, Option<Place<u64>>), Place<Network>);
 
 impl Admit {
@@ -78,13 +81,14 @@ impl Admit {
 
     fn enter(&self, request: &Request<Body>, from: Network) -> Result<Entered, Full> {
         let claim = match client_of(request) {
-            // Whom the operator lets in at a file are all of its clients.
+            // Unix socket clients have no address to tell them apart, so no per-client limit
+            // applies.
             None => Claim::Any,
             Some(_) if is_for_operators(request) => Claim::Kept,
             Some(_) => Claim::Common,
         };
         match self.enter_by(request, from, claim) {
-            // Looked at only now: it costs a look at the token.
+            // Check for an operator only after a rejection, because it costs a token lookup.
             Err(_) if self.operators.sent(request) => self.enter_by(request, from, Claim::Any),
             entered => entered,
         }
@@ -97,7 +101,7 @@ impl Admit {
         claim: Claim,
     ) -> Result<Entered, Full> {
         let connection = request.extensions().get::<ConnInfo>();
-        // Who doesn't read answers loses its connection when others need the room.
+        // A client that does not read its responses loses its connection when others need the slot.
         let open = match connection.map(ConnInfo::holder) {
             Some(holder) => self
                 .open
@@ -111,7 +115,7 @@ impl Admit {
     }
 }
 
-/// The token that a request shows, as it stands there.
+/// Returns the raw value of the request's token header.
 fn token_of(headers: &HeaderMap) -> Option<&[u8]> {
     let token = headers.get("x-vault-token");
     let token = token.or_else(|| headers.get(http::header::AUTHORIZATION));
@@ -127,8 +131,8 @@ impl Step for Admit {
                 Err(full) => self.shed(full.into()),
             };
         }
-        // `running` is given back with the head of the answer, `open` with its last byte: a stream
-        // that waits for events holds the second only.
+        // `running` is released with the response headers, and `open` with the last byte. A stream
+        // that waits for events therefore holds only `open`.
         let (running, open) = match self.enter(&request, from) {
             Ok(entered) => entered,
             Err(full) => return self.shed(full.into()),
@@ -154,9 +158,10 @@ impl Admit {
         self.metrics.shed(why);
         let message = match why {
             Shed::Share => {
-                "this client has its share of the node's requests; wait for answers, or try another node"
+                "this client has reached its share of the node's in-flight requests; wait \
+                 for pending responses, or try another node"
             }
-            _ => "the node is at its limit of requests; try again, or another node",
+            _ => "the node is at its limit of requests; retry later, or try another node",
         };
         refusal(Code::ResourceExhausted, "OVERLOADED", message, Applied::No).into_http()
     }
@@ -180,7 +185,7 @@ mod tests {
         assert!(asks("POST", "/grpc.health.v1.Health/Watch", grpc));
         assert!(asks("GET", "/v1/sys/health", None));
         assert!(asks("HEAD", "/v1/sys/health?standbyok=true", None));
-        // Whatever reads a body or asks the pipeline is a request like others.
+        // Anything that reads a body or reaches the pipeline is an ordinary request.
         for verb in ["POST", "PUT", "PATCH", "DELETE", "LIST"] {
             assert!(!asks(verb, "/v1/sys/health", None), "{verb}");
         }

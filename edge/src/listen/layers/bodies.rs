@@ -1,6 +1,7 @@
-//! What the bodies of all calls may hold in memory, over all listeners, and what those of one client
-//! may. A body is read before anyone knows whose it is, so that a stranger's counts like everyone's: by
-//! the bytes that arrived, not by those announced, which cost nothing yet. Never makes a call wait.
+//! The memory budget for request and response bodies, in total over all listeners and per client.
+//!
+//! Bodies are read before authentication, so every client is charged alike. Only bytes that have
+//! arrived count, because an announced length uses no memory. The budget never makes a call wait.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -10,7 +11,7 @@ use super::responses::{ResponseBudget, ResponsePools};
 use crate::limits::{REQUEST_BODIES_BYTES_MAX, REQUEST_BYTES_FREE};
 use crate::telemetry::Metrics;
 
-/// The bytes that all calls share. A clone is the same budget.
+/// The memory budget shared by all calls. Clones share the same budget.
 #[derive(Clone, Debug)]
 pub struct BodyBudget {
     requests: Places<Network>,
@@ -49,21 +50,22 @@ impl BodyBudget {
         self.requests.taken()
     }
 
-    /// The share of one call of a client, which holds nothing yet.
+    /// Returns an empty charge for one call from `client`.
     pub(super) fn share(&self, client: Network) -> Share {
         Share(Arc::new(Mutex::new(self.requests.none(client))))
     }
 }
 
-/// What one call holds of the budget: given back when its last clone goes.
+/// One call's charge against the budget. It is released when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Share(Arc<Mutex<Place<Network>>>);
 
 impl Share {
-    /// Makes it the share for a message of which `bytes` have arrived. False if that is too much.
+    /// Sets the charge for a message of which `bytes` have arrived. Returns false if the budget is
+    /// exceeded.
     pub fn hold(&self, bytes: usize) -> bool {
         let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // The next message of a stream needs less: the one before was taken out of the body.
+        // This can shrink the charge: a stream's previous message has already been consumed.
         held.resize(bytes.saturating_sub(REQUEST_BYTES_FREE))
     }
 }
@@ -79,7 +81,7 @@ mod tests {
         let (one, same) = (budget.share(client(1)), budget.share(client(1)));
         assert!(one.hold(REQUEST_BYTES_FREE) && one.hold(REQUEST_BYTES_FREE + 60));
         assert!(same.hold(REQUEST_BYTES_FREE + 40) && !same.hold(REQUEST_BYTES_FREE + 41));
-        // Others have their own quarter.
+        // Each other client has its own quarter.
         let others: Vec<_> = (2..5).map(|n| budget.share(client(n))).collect();
         assert!(
             others

@@ -1,6 +1,6 @@
-//! No call ends without a reason that programs can read. A panic in a handler ends its own call
-//! with INTERNAL (what it said is not told to the client), and what the gRPC library refuses by
-//! itself, before any handler, gets our details.
+//! Ensures that every failed call has a machine-readable reason. A panic in a handler fails only
+//! its own call with INTERNAL, without revealing the panic message. Errors that the gRPC library
+//! generates before any handler runs get Tenure's error details.
 
 use std::panic::AssertUnwindSafe;
 
@@ -17,19 +17,20 @@ pub(in crate::listen) struct CatchPanic;
 
 impl Step for CatchPanic {
     async fn run<N: Next>(&self, request: Request<Body>, next: &N) -> Response<Body> {
-        // Safe to go on: a handler shares only what its own locks and transactions guard.
+        // Continuing is safe: handlers share only state that locks and transactions protect.
         match AssertUnwindSafe(next.take(request)).catch_unwind().await {
             Ok(response) => explained(response),
             Err(_) => {
-                let message = "an internal error ended the call";
+                let message = "the call failed with an internal error";
                 refusal(Code::Internal, "INTERNAL", message, Applied::Maybe).into_http()
             }
         }
     }
 }
 
-/// Gives details to a refusal that has none: the library made it before a handler began, so that
-/// nothing was changed. Undecodable messages are the caller's mistake, not ours.
+/// Adds error details to a status that has none. Such a status comes from the gRPC library before
+/// any handler ran, so nothing was applied. An undecodable message is reported as the caller's
+/// error.
 fn explained(response: Response<Body>) -> Response<Body> {
     if response.headers().contains_key("grpc-status-details-bin") {
         return response;

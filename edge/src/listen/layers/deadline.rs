@@ -1,5 +1,6 @@
-//! The deadline of a call: what the client asked for, at most what the operator allows. Streams
-//! live as long as the client asked; without a wish, the age of their connection bounds them.
+//! Enforces call deadlines: the client's `grpc-timeout`, capped at the configured maximum. The cap
+//! applies only until the response headers. A stream then lasts until the client's timeout or,
+//! without one, until its connection reaches the maximum age.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -19,7 +20,7 @@ use crate::limits::{EdgeLimits, RESTORE_MS_MAX};
 
 const TIMEOUT_HEADER: &str = "grpc-timeout";
 
-/// When a call must be answered. In the extensions of each request.
+/// The time by which a call must respond. Available in each request's extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline(pub Instant);
 
@@ -42,7 +43,7 @@ impl Step for EnforceDeadline {
             None => None,
             Some(Some(timeout)) => Some(timeout),
             Some(None) => {
-                let message = "grpc-timeout must be 1 to 8 digits and one of H M S m u n";
+                let message = "grpc-timeout must be 1 to 8 digits followed by one of H, M, S, m, u or n";
                 return refusal(Code::InvalidArgument, "BAD_TIMEOUT", message, Applied::No)
                     .into_http();
             }
@@ -58,12 +59,12 @@ impl Step for EnforceDeadline {
         let head_by = now + asked.unwrap_or(Duration::MAX).min(longest);
         request.extensions_mut().insert(Deadline(head_by));
         let Ok(response) = tokio::time::timeout_at(head_by, next.take(request)).await else {
-            // The handler had begun: from here nobody knows how far it came.
+            // The handler had started, so the call may have taken effect.
             return expired(Applied::Maybe).into_http();
         };
         match asked {
             Some(asked) if !http_body::Body::is_end_stream(response.body()) => {
-                // Beyond a year a timer is of no use.
+                // Cap the timer at about a year; a longer one serves no purpose.
                 let by = now + asked.min(Duration::from_secs(366 * 24 * 3600));
                 response.map(|inner| {
                     Body::new(Expiring {
@@ -79,7 +80,7 @@ impl Step for EnforceDeadline {
 }
 
 fn expired(applied: Applied) -> Status {
-    let message = "the deadline passed before the call was answered";
+    let message = "the deadline passed before the call completed";
     refusal(
         Code::DeadlineExceeded,
         "DEADLINE_EXCEEDED",
@@ -88,7 +89,7 @@ fn expired(applied: Applied) -> Status {
     )
 }
 
-/// Reads `grpc-timeout`: at most 8 digits, then a unit.
+/// Parses `grpc-timeout`: up to 8 digits followed by a unit.
 fn parse_timeout(value: &HeaderValue) -> Option<Duration> {
     let text = value.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
@@ -107,7 +108,7 @@ fn parse_timeout(value: &HeaderValue) -> Option<Duration> {
     }
 }
 
-/// An answer that ends with DEADLINE_EXCEEDED when its time is over.
+/// A response body that ends with DEADLINE_EXCEEDED when its timer fires.
 struct Expiring {
     inner: Body,
     by: Pin<Box<Sleep>>,

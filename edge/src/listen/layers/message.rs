@@ -23,7 +23,7 @@ use super::{Next, Step};
 use crate::limits::{EdgeLimits, HTTP_DRAIN_BYTES_MAX};
 use crate::telemetry::{Metrics, Shed};
 
-/// One byte of flags and four of length, before each message.
+/// The length of a gRPC message's prefix: one flag byte and a four-byte length.
 pub(super) const PREFIX_BYTES: usize = 5;
 
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ impl LimitMessages {
 impl Step for LimitMessages {
     async fn run<N: Next>(&self, mut request: Request<Body>, next: &N) -> Response<Body> {
         if Protocol::of(&request) == Protocol::Http && brings_file(&request) {
-            // Never held: its pieces go on as they come.
+            // Uploads are streamed, never buffered.
             return next.take(request).await;
         }
         if Protocol::of(&request) == Protocol::Http {
@@ -57,9 +57,9 @@ impl Step for LimitMessages {
         if self.methods.takes_stream(request.uri().path()) {
             return next.take(request).await;
         }
-        // The message outlives its body: the call holds its share until the head of the answer.
+        // The decoded message outlives its body, so the charge is held until the response headers.
         let share = self.share(&request);
-        // Decompression charges the same share, so that a message is not counted twice.
+        // Decompression reuses this charge, so that a message is not counted twice.
         request.extensions_mut().insert(share.clone());
         let limited = |inner| Limited {
             inner,
@@ -81,7 +81,7 @@ impl LimitMessages {
         self.bodies.share(Network::of(client))
     }
 
-    /// The same for HTTP, where a request is one message.
+    /// Applies the limits to an HTTP request, whose whole body is one message.
     async fn whole<N: Next>(&self, request: Request<Body>, next: &N) -> Response<Body> {
         let max = self.message_bytes_max;
         let announced = http_body::Body::size_hint(request.body()).lower();
@@ -150,11 +150,12 @@ pub(super) fn too_large(max: usize, applied: Applied) -> Status {
 
 pub(super) fn no_room(metrics: &Metrics, applied: Applied) -> Status {
     metrics.shed(Shed::Bytes);
-    let message = "the node is at its limit of request bytes; try again, or another node";
+    let message = "the node is at its limit of request bytes; retry later, or try another node";
     refusal(Code::ResourceExhausted, "OVERLOADED", message, applied)
 }
 
-/// Messages of the same stream that came earlier may have been acted on.
+/// Returns whether a stream may have had an effect, given how many `earlier` messages were
+/// delivered.
 pub(super) fn applied(earlier: u64) -> Applied {
     match earlier {
         0 => Applied::No,
@@ -162,7 +163,7 @@ pub(super) fn applied(earlier: u64) -> Applied {
     }
 }
 
-/// The body of an HTTP request: one message, whose length may not be known before its end.
+/// A size-limited HTTP request body, whose length may be unknown until it ends.
 struct Whole {
     inner: Body,
     read: usize,
@@ -199,12 +200,12 @@ impl http_body::Body for Whole {
             if frame.is_none() || over > HTTP_DRAIN_BYTES_MAX {
                 return Poll::Ready(Some(Err(too_large(self.max, Applied::No))));
             }
-            // Thrown away.
+            // The body is oversized: discard the frame and keep draining.
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        // The end of a too large body is its refusal.
+        // An oversized body has not ended until it has yielded its error.
         self.read <= self.max && self.inner.is_end_stream()
     }
 
@@ -285,7 +286,8 @@ mod tests {
         }
     }
 
-    /// Reads a body of `pieces` pieces of `length` bytes, of unknown length, under a limit of 100.
+    /// Reads an unsized body of `pieces` frames of `length` bytes with a limit of 100. Also returns
+    /// how many frames were consumed.
     async fn read_whole(pieces: usize, length: usize) -> (Result<usize, Status>, usize) {
         use http_body_util::{BodyExt, StreamBody};
         let given = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
@@ -311,9 +313,9 @@ mod tests {
         assert_eq!(read_whole(0, 0).await.0.unwrap(), 0);
         let (read, given) = read_whole(11, 10).await;
         assert_eq!(read.unwrap_err().code(), Code::ResourceExhausted);
-        assert_eq!(given, 11, "all of it was read");
+        assert_eq!(given, 11, "the whole body should be drained");
         let (read, given) = read_whole(100, 1 << 20).await;
         assert_eq!(read.unwrap_err().code(), Code::ResourceExhausted);
-        assert!(given < 40, "{given} pieces of it were read");
+        assert!(given < 40, "{given} frames were read");
     }
 }

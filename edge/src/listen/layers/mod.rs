@@ -1,4 +1,5 @@
-//! The layers of the stack, one file each. A layer sees headers and bytes, and decodes no message.
+//! The listener's middleware, one layer per file. Layers see headers and bytes, and never decode
+//! messages.
 
 mod admit;
 mod assemble;
@@ -40,15 +41,15 @@ pub(super) use speak::Speak;
 
 use super::BoxedService;
 
-/// What takes a request to its answer: a layer with all below it, or the service at the bottom.
+/// The remainder of the stack: a layer with everything below it, or the innermost service.
 pub(super) trait Next: Send + Sync + 'static {
-    /// Takes it there.
+    /// Handles a request and returns its response.
     fn take(&self, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send;
 }
 
-/// One layer as one async function.
+/// A middleware layer, written as one async function.
 pub(super) trait Step: Send + Sync + 'static {
-    /// Handles a request, by `next` or by itself.
+    /// Handles a request, either by passing it to `next` or by responding directly.
     fn run<N: Next>(
         &self,
         request: Request<Body>,
@@ -56,7 +57,7 @@ pub(super) trait Step: Send + Sync + 'static {
     ) -> impl Future<Output = Response<Body>> + Send;
 }
 
-/// Makes a tower layer of a step.
+/// Adapts a [`Middleware`] to a tower layer.
 #[derive(Clone, Debug)]
 pub(super) struct StepLayer<M>(pub M);
 
@@ -71,7 +72,7 @@ impl<M: Clone, N> Layer<N> for StepLayer<M> {
     }
 }
 
-/// A step with what comes after it.
+/// A middleware and the rest of the stack below it.
 #[derive(Debug)]
 pub(super) struct Stepped<M, N> {
     step: M,
@@ -84,7 +85,7 @@ impl<M: Step, N: Next> Next for Stepped<M, N> {
     }
 }
 
-/// The service at the bottom.
+/// The innermost service.
 #[derive(Debug)]
 pub(super) struct Bottom(pub BoxedService);
 
@@ -97,8 +98,8 @@ impl Next for Bottom {
     }
 }
 
-/// The whole stack as a service. Clones are the same one, and a call is one future, however many
-/// layers there are.
+/// The whole stack as a tower service. Clones share it, and each call allocates one future
+/// regardless of the number of layers.
 #[derive(Debug)]
 pub(super) struct Stack<N>(pub Arc<N>);
 
@@ -114,7 +115,7 @@ impl<N: Next> Service<Request<Body>> for Stack<N> {
     type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        // No layer holds requests back: too much is refused in `call`.
+        // There is no backpressure here: excess load is rejected in `call`.
         Poll::Ready(Ok(()))
     }
 

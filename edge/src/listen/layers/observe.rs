@@ -1,5 +1,5 @@
-//! Gives each request its id and span, and counts and times it to its last byte. Records the
-//! method, the remote and the outcome; never a metadata value.
+//! Assigns each request an ID and a tracing span, and records its count and duration up to the last
+//! response byte. It records the method, peer address and outcome, but never a header value.
 
 use std::fmt;
 use std::pin::Pin;
@@ -22,12 +22,12 @@ use super::super::methods::Methods;
 use super::{Next, Step};
 use crate::telemetry::{InflightGuard, MethodName, Metrics};
 
-/// The answer's header that names the request.
+/// The response header that carries the request ID.
 const ID_HEADER: &str = "x-request-id";
 const STATUS_HEADER: &str = "grpc-status";
 
-/// The name of a request: unique over processes, meaningless otherwise. In the extensions of each
-/// request, in its log lines, and in the answer's `x-request-id`.
+/// An opaque request ID, unique across processes. It appears in the request's extensions, its log
+/// lines and the `x-request-id` response header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestId {
     process: u64,
@@ -35,13 +35,13 @@ pub struct RequestId {
 }
 
 impl RequestId {
-    /// An id that no other request has.
+    /// Returns a new unique ID.
     pub fn next() -> Self {
         static PROCESS: OnceLock<u64> = OnceLock::new();
         static NUMBER: AtomicU64 = AtomicU64::new(1);
         let random = || {
             let mut bytes = [0; 8];
-            // An id is for finding log lines: without randomness it is only less unique.
+            // The ID only correlates log lines, so a failure of the random source is tolerable.
             let _ = aws_lc_rs::rand::fill(&mut bytes);
             u64::from_be_bytes(bytes)
         };
@@ -54,7 +54,7 @@ impl RequestId {
 
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // In the shape of a UUID, which clients of Vault expect.
+        // Vault clients expect the UUID format.
         let (p, n) = (self.process, self.number);
         write!(
             f,
@@ -89,7 +89,7 @@ impl Step for Observe {
         let method = self.methods.name_of(&request);
         let conn = request.extensions().get::<ConnInfo>();
         let span = match conn {
-            // `client` is filled in where a proxy names another one for the request.
+            // `client` is recorded later if a trusted proxy reports a different address.
             Some(conn) => tracing::info_span!(
                 "request",
                 %id,
@@ -113,7 +113,8 @@ impl Step for Observe {
         if let Ok(value) = HeaderValue::from_str(&id.to_string()) {
             response.headers_mut().insert(ID_HEADER, value);
         }
-        // The HTTP API says it beside its answer: its status holds less.
+        // The HTTP API attaches the gRPC code as an extension, because the HTTP status is less
+        // precise.
         let said = response.extensions().get::<Code>().copied();
         let head_code = said.or_else(|| code_of(response.headers()));
         if http_body::Body::is_end_stream(response.body()) {
@@ -137,7 +138,7 @@ fn code_of(headers: &HeaderMap) -> Option<Code> {
         .map(|value| Code::from_bytes(value.as_bytes()))
 }
 
-/// The outcome of one call; a call that is dropped before its end was cancelled.
+/// Records a call's outcome once. A call that is dropped before it finishes counts as cancelled.
 struct Record {
     metrics: Arc<Metrics>,
     method: MethodName,
@@ -170,7 +171,7 @@ impl Drop for Record {
     }
 }
 
-/// An answer that reports its end.
+/// A response body that records the outcome when it ends.
 struct Observed<O> {
     inner: Body,
     head_code: Option<Code>,
@@ -192,7 +193,7 @@ impl<O: Unpin> http_body::Body for Observed<O> {
             Poll::Ready(Some(Ok(frame))) => {
                 let code = match frame.trailers_ref() {
                     Some(trailers) => code_of(trailers),
-                    // A body of known length is not asked again after its last byte.
+                    // A body of known length is not polled again after its last byte.
                     None => self.head_code.filter(|_| self.inner.is_end_stream()),
                 };
                 if let Some(code) = code {

@@ -1,5 +1,5 @@
-//! Finds out whose request it is where a proxy that is believed speaks for its clients: everything
-//! after it (rate limits, networks of tokens, shares, the active node) sees the client's address.
+//! Applies `X-Forwarded-For` from trusted proxies. Everything downstream then sees the client's
+//! address, including rate limits, bound CIDRs, admission and the active node.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ use super::super::refusal::{Applied, refusal};
 use super::{Next, Step};
 use crate::config::ForwardedFor;
 
-/// The address of the client, as far as it is known.
+/// Returns the client's address, if it is known.
 pub(in crate::listen) fn client_of<T>(request: &Request<T>) -> Option<SocketAddr> {
     request.extensions().get::<TcpConnectInfo>()?.remote_addr
 }

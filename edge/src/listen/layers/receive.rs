@@ -1,6 +1,6 @@
-//! Waits for the body of a request, so that nobody holds a place among those that are worked on with a
-//! body that doesn't come. Waiting costs little and is bounded: in time, by a least speed, and in number,
-//! where the one that has waited longest is given up first.
+//! Buffers a request's body before admission, so that a stalled sender cannot hold an in-flight
+//! slot. Waiting is bounded by a timeout, a minimum transfer rate, and a limit on waiting requests,
+//! above which the oldest is aborted.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -66,7 +66,7 @@ impl Receive {
     async fn receive(&self, from: Network, body: Body) -> Result<Bytes, Status> {
         let arrived = AtomicUsize::new(0);
         let mut whole = pin!(collect(body, &arrived));
-        // Most are there already: they need no place.
+        // Most bodies have already arrived, and need no slot.
         let first = std::future::poll_fn(|cx| Poll::Ready(whole.as_mut().poll(cx)));
         if let Poll::Ready(whole) = first.await {
             return whole;
@@ -83,7 +83,7 @@ impl Receive {
             let by = began + self.patience + earned;
             if by <= Instant::now() {
                 self.metrics.shed(Shed::Slow);
-                let message = "the body of the request did not come in time";
+                let message = "timed out waiting for the request body";
                 let (code, reason) = (Code::DeadlineExceeded, "DEADLINE_EXCEEDED");
                 return Err(refusal(code, reason, message, Applied::No));
             }
@@ -98,12 +98,13 @@ impl Receive {
 
     fn crowded(&self) -> Status {
         self.metrics.shed(Shed::Arriving);
-        let message = "too many requests wait for their bodies; send it whole, or try another node";
+        let message = "too many request bodies are still arriving; send the body without delay, or \
+             try another node";
         refusal(Code::ResourceExhausted, "OVERLOADED", message, Applied::No)
     }
 }
 
-/// All of a body, and how much of it has come so far.
+/// Collects a body, and reports its progress in `arrived`.
 async fn collect(mut body: Body, arrived: &AtomicUsize) -> Result<Bytes, Status> {
     let mut whole = BytesMut::new();
     while let Some(frame) = body.frame().await {
@@ -111,7 +112,7 @@ async fn collect(mut body: Body, arrived: &AtomicUsize) -> Result<Bytes, Status>
             Ok(frame) => frame,
             Err(status) if !status.details().is_empty() => return Err(status),
             Err(_) => {
-                let message = "the body could not be read";
+                let message = "failed to read the request body";
                 let (code, reason) = (Code::InvalidArgument, "INVALID_ARGUMENT");
                 return Err(refusal(code, reason, message, Applied::No));
             }
@@ -123,7 +124,7 @@ async fn collect(mut body: Body, arrived: &AtomicUsize) -> Result<Bytes, Status>
         if whole.is_empty() && body.is_end_stream() {
             return Ok(data);
         }
-        // Copied: a piece of a few bytes would keep the whole buffer that it was read into.
+        // Copy, because a small slice would keep the connection's whole read buffer alive.
         whole.extend_from_slice(&data);
     }
     Ok(whole.freeze())
@@ -137,7 +138,7 @@ mod tests {
 
     use super::*;
 
-    /// A body that sends a piece every so often and never ends.
+    /// Returns an endless body that sends `piece` bytes at each interval.
     fn dripping(piece: usize, every: Duration) -> Body {
         let pieces = futures_util::stream::repeat(()).then(move |()| async move {
             tokio::time::sleep(every).await;
@@ -146,7 +147,7 @@ mod tests {
         Body::new(StreamBody::new(pieces))
     }
 
-    /// Waits for a tenth of a second, and for what bytes earn.
+    /// Returns a layer with a base timeout of 100 ms.
     fn receive() -> Receive {
         Receive {
             arriving: Places::new(Bounds::shared(ARRIVING_REQUESTS_MAX)),
@@ -169,7 +170,7 @@ mod tests {
             assert_eq!(refused.code(), Code::DeadlineExceeded);
             assert!(began.elapsed() >= receive.patience);
         }
-        // Who is quick enough may take long.
+        // A sender above the minimum rate may exceed the base timeout.
         let body = dripping(BODY_BYTES_PER_SECOND_MIN, Duration::from_millis(20));
         let receiving = receive.receive(client, body);
         let gone_on = tokio::time::timeout(5 * receive.patience, receiving).await;

@@ -1,12 +1,13 @@
-//! Takes away the headers by which proxies and nodes speak of others. Who a client is comes from
-//! its connection and its token alone; nodes speak on the peer port.
+//! Removes the headers that proxies and nodes use to describe other clients, so that they cannot be
+//! spoofed. A client is identified only by its connection and its token. Nodes use the peer port
+//! instead.
 
 use http::{HeaderMap, HeaderName, Request, Response};
 use tonic::body::Body;
 
 use super::{Next, Step};
 
-/// Any header that begins so.
+/// Headers with these prefixes are removed.
 const PREFIXES: [&str; 6] = [
     "x-tenure-internal-",
     "x-tenure-forward",
@@ -15,7 +16,7 @@ const PREFIXES: [&str; 6] = [
     "x-forwarded-",
     "x-ssl-client-",
 ];
-/// These headers.
+/// Headers with these names are removed.
 const NAMES: [&str; 6] = [
     "forwarded",
     "x-real-ip",
@@ -24,7 +25,7 @@ const NAMES: [&str; 6] = [
     "x-client-cert",
     "x-request-id",
 ];
-/// These hold secrets: marked, so that no Debug output shows them.
+/// Headers that hold secrets. They are marked sensitive, so that `Debug` output hides them.
 const SECRET: [&str; 2] = ["authorization", "x-vault-token"];
 
 #[derive(Clone, Debug)]

@@ -1,5 +1,5 @@
-//! Every client is answered in its own language: what the layers and services below refuse in gRPC
-//! reaches an HTTP client as a status and JSON. Decides nothing else.
+//! Converts gRPC errors from the layers and services below to an HTTP status and JSON body for HTTP
+//! clients.
 
 use http::{Request, Response};
 use tonic::Status;
@@ -8,7 +8,7 @@ use tonic::body::Body;
 use super::super::protocol::Protocol;
 use super::{Next, Step};
 
-/// By the function that says a refusal over HTTP.
+/// Holds the function that converts a gRPC status to an HTTP response.
 #[derive(Clone, Debug)]
 pub(in crate::listen) struct Speak(pub fn(&Status) -> Response<Body>);
 

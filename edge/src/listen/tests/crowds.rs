@@ -1,8 +1,8 @@
-//! Many clients, and one who takes what it can: others are served all the time.
+//! Tests that one greedy client cannot prevent others from being served.
 
 use super::*;
 
-/// The beginning of HTTP/2: nothing was asked yet.
+/// The HTTP/2 preface and an empty SETTINGS frame, without any request.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 fn small() -> EdgeLimits {
@@ -15,14 +15,14 @@ fn small() -> EdgeLimits {
 #[tokio::test]
 async fn silent_connections_give_way_to_newcomers() {
     let server = plain(small()).await;
-    // One who is served isn't disturbed, and one who showed a token is the last to go.
+    // A busy authenticated connection is never preempted, and an idle one is preempted last.
     let busy = server.channel().await;
     call(busy.clone(), "token").await.unwrap();
     let busy = tokio::spawn(call(busy, "wait"));
     until("a call", || server.play.running.load(Ordering::SeqCst) == 1).await;
     let known = server.channel().await;
     call(known.clone(), "token").await.unwrap();
-    // The port tells its connection.
+    // The source port identifies the connection.
     let connection = *server.play.client.lock().unwrap();
     let mut silent = Vec::new();
     for n in 0..50 {
@@ -67,11 +67,11 @@ async fn a_listener_full_of_calls_refuses() {
     for call in busy {
         call.await.unwrap().unwrap();
     }
-    // Both are idle now: the one that is idle for longer gives way.
+    // Both connections are idle now, so the one that has been idle longer is preempted.
     call(server.channel().await, "").await.unwrap();
 }
 
-/// Opens calls whose bodies never come, many to a connection.
+/// Starts `each` calls on each of `connections` connections, with bodies that never arrive.
 async fn half_calls(server: &Server, connections: usize, each: usize) -> tokio::task::JoinSet<()> {
     let mut half = tokio::task::JoinSet::new();
     for _ in 0..connections {
@@ -120,7 +120,7 @@ async fn a_client_has_its_share_of_calls_and_root_gets_through() {
     for _ in 0..16 {
         busy.push(tokio::spawn(call(channel.clone(), "wait")));
     }
-    until("its share", || {
+    until("the client's share to fill", || {
         server.play.running.load(Ordering::SeqCst) == 16
     })
     .await;

@@ -1,4 +1,4 @@
-//! Clients behind proxies: who is taken for whom.
+//! Tests of determining client addresses behind proxies.
 
 use tenure_core::types::Cidrs;
 
@@ -9,7 +9,7 @@ fn cidrs(text: &str) -> Cidrs {
     Cidrs::parse([text]).unwrap()
 }
 
-/// Who the service takes the last client for, without the port.
+/// Returns the IP address that the service saw for the last request.
 fn seen(server: &Server) -> String {
     let client = *server.play.client.lock().unwrap();
     client.unwrap().ip().to_string()
@@ -40,7 +40,7 @@ async fn a_named_proxy_says_whose_request_it_is() {
             .await
             .unwrap();
         assert_eq!(seen(&server), sees);
-        // The header itself goes no further.
+        // The header is not passed on to the service.
         let headers = server.play.headers.lock().unwrap().join(" ");
         assert!(!headers.contains("forwarded"), "{headers}");
         call(channel, "").await.unwrap();
@@ -62,7 +62,7 @@ async fn a_named_proxy_says_whose_request_it_is() {
     );
 }
 
-/// Clients behind one proxy have their shares apart.
+/// Clients behind the same proxy have separate shares.
 #[tokio::test]
 async fn clients_behind_a_proxy_are_told_apart() {
     let proxies = ProxyTrust {
@@ -89,7 +89,7 @@ async fn clients_behind_a_proxy_are_told_apart() {
     let greedy: Vec<_> = (0..16)
         .map(|_| tokio::spawn(of("192.0.2.1", "wait")))
         .collect();
-    until("a share", || {
+    until("the client's share to fill", || {
         server.play.running.load(Ordering::SeqCst) == 16
     })
     .await;
@@ -98,7 +98,7 @@ async fn clients_behind_a_proxy_are_told_apart() {
     greedy.iter().for_each(tokio::task::JoinHandle::abort);
 }
 
-/// A header of the PROXY protocol, then a request; what comes back.
+/// Sends a PROXY header followed by a request, and returns the response.
 async fn proxied(server: &Server, header: &[u8]) -> String {
     let body = "\0\0\0\0\0";
     let request = format!(
@@ -118,7 +118,7 @@ async fn a_connection_says_whose_it_is_before_anything_else() {
         (ProxyProtocol::DenyUnauthorized(named()), Some("192.0.2.1")),
         (ProxyProtocol::AllowAuthorized(others()), Some("127.0.0.1")),
         (ProxyProtocol::DenyUnauthorized(others()), None),
-        // It is no beginning of HTTP.
+        // With the protocol disabled, the header is invalid HTTP.
         (ProxyProtocol::Off, None),
     ] {
         let proxies = ProxyTrust {
@@ -130,7 +130,7 @@ async fn a_connection_says_whose_it_is_before_anything_else() {
         let client = server.play.client.lock().unwrap().take();
         let client = client.map(|client| client.ip().to_string());
         assert_eq!(client.as_deref(), sees, "{protocol:?}: {answer}");
-        // Without a header, and from a proxy that speaks for itself.
+        // Repeat without a header, and with a header that has no client address.
         let refuses =
             matches!(&protocol, ProxyProtocol::DenyUnauthorized(named) if *named == others());
         for header in [&b""[..], b"PROXY UNKNOWN\r\n"] {
@@ -147,7 +147,6 @@ async fn a_connection_says_whose_it_is_before_anything_else() {
     }
 }
 
-/// The header comes before TLS.
 #[tokio::test]
 async fn the_header_of_a_proxy_comes_before_tls() {
     let dir = tempfile::tempdir().unwrap();

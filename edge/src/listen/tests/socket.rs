@@ -1,4 +1,5 @@
-//! A listener at a file: who its clients are to the limits, and what becomes of the file.
+//! Tests of Unix socket listeners: how limits apply to their clients, and the lifecycle of the
+//! socket file.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -25,7 +26,7 @@ async fn channel(path: &Path) -> Channel {
     endpoint.unwrap().connect().await.unwrap()
 }
 
-/// More than the share of one client, of connections and of calls.
+/// Exceeds one client's share of both connections and calls.
 const CALLS: usize = 20;
 
 #[tokio::test]
@@ -66,7 +67,7 @@ async fn clients_at_a_file_have_no_address_and_all_places() {
     for call in calls {
         call.await.unwrap().unwrap();
     }
-    // Who listens there isn't pushed out.
+    // A socket that is in use is not replaced.
     let taken = ClientListener::bind(&config).await.unwrap_err();
     assert!(taken.to_string().contains("in use"), "{taken}");
     call(channel(&path).await, "").await.unwrap();
@@ -80,21 +81,21 @@ async fn a_file_goes_with_its_last_listener() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("socket");
     let config = at(&path, EdgeLimits::default());
-    // As a server that was killed leaves it.
+    // Leave a stale socket file, as a killed server would.
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
     assert!(path.exists());
     let first = ClientListener::bind(&config).await.unwrap();
     let again = first.again(EdgeLimits::default()).unwrap();
     drop(first);
     drop(std::os::unix::net::UnixStream::connect(&path).unwrap());
-    // The file of another server is its own.
+    // A listener does not remove a file that another server has replaced.
     std::fs::remove_file(&path).unwrap();
     let second = ClientListener::bind(&config).await.unwrap();
     drop(again);
     assert!(path.exists());
     drop(second);
     assert!(!path.exists());
-    // What is no socket stays, whatever the configuration says.
+    // A file that is not a socket is never replaced.
     std::fs::write(&path, "notes").unwrap();
     ClientListener::bind(&config).await.unwrap_err();
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "notes");
