@@ -49,11 +49,16 @@ fn name(path: &Path) -> Result<String, Refusal> {
     let name = path.as_str().to_ascii_lowercase();
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     if name.len() > AUDITED_HEADER_BYTES_MAX || !name.bytes().all(fits) {
-        let problem = format!("must be at most {AUDITED_HEADER_BYTES_MAX} letters, digits, hyphens or underscores");
+        let problem = format!(
+            "must be at most {AUDITED_HEADER_BYTES_MAX} letters, digits, hyphens or underscores"
+        );
         return Err(Refusal::argument("name", problem));
     }
     if NEVER.contains(&name.as_str()) {
-        return Err(Refusal::argument("name", "this header carries a token and cannot be audited"));
+        return Err(Refusal::argument(
+            "name",
+            "this header carries a token and cannot be audited",
+        ));
     }
     Ok(name)
 }
@@ -72,7 +77,8 @@ pub fn write_header(
     let mut row = load(view)?;
     row.value.insert(header, hashed);
     if row.value.len() > AUDITED_HEADERS_MAX {
-        let problem = format!("the limit of {AUDITED_HEADERS_MAX} audited headers has been reached");
+        let problem =
+            format!("the limit of {AUDITED_HEADERS_MAX} audited headers has been reached");
         return Err(Refusal::argument("name", problem));
     }
     store(view, &row, random)

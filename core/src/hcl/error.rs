@@ -50,8 +50,10 @@ impl SyntaxErrorKind {
             '\u{200b}' | '\u{feff}' | '\u{2060}' => "unexpected invisible character; delete it",
             '\u{2010}'..='\u{2015}' | '\u{2212}' => "unexpected typographic dash; use -",
             '\0' => "unexpected NUL character; check that the text is encoded as UTF-8",
-            ':' => "unexpected \":\"; use \"=\" between a key and its value, unless the whole \
-                 document is JSON",
+            ':' => {
+                "unexpected \":\"; use \"=\" between a key and its value, unless the whole \
+                 document is JSON"
+            }
             ';' => "unexpected \";\"; separate attributes with a newline, a space or a comma",
             _ => "unexpected character",
         })

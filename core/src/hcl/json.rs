@@ -142,9 +142,7 @@ impl Parser<'_> {
                 Some('"') => break,
                 Some('\\') => text.push(self.escape()?),
                 Some(c @ '\0'..='\x1f') if c != '\t' => {
-                    return Err(
-                        Kind::Character("unexpected control character; escape it").at(here),
-                    );
+                    return Err(Kind::Character("unexpected control character; escape it").at(here));
                 }
                 Some(c) => text.push(c),
             }

@@ -143,10 +143,7 @@ fn json_means_the_same() {
 #[test]
 fn mistakes_have_a_place_and_say_what_to_do() {
     for (text, expected) in [
-        (
-            "a = 1\n  b ? 2",
-            "line 2, column 5: unexpected character",
-        ),
+        ("a = 1\n  b ? 2", "line 2, column 5: unexpected character"),
         (
             "a = \u{201c}x\u{201d}",
             "line 1, column 5: unexpected typographic quote; use \"",
@@ -182,19 +179,13 @@ fn mistakes_have_a_place_and_say_what_to_do() {
         ("a = {", "line 1, column 6: expected \"}\""),
         ("a = [1 2]", "line 1, column 8: expected \",\" or \"]\""),
         ("a = \"x\nb = 1", "line 1, column 5: unterminated string"),
-        (
-            "a = \"${x\" b = 1",
-            "line 1, column 5: unterminated string",
-        ),
+        ("a = \"${x\" b = 1", "line 1, column 5: unterminated string"),
         (
             "a = \"C:\\data\"",
             "line 1, column 9: unknown escape sequence in a string; write a backslash as \\\\",
         ),
         ("a = \"\\xff\"", "line 1, column 7: unknown escape"),
-        (
-            "a = <<E\nx",
-            "line 1, column 5: unterminated heredoc",
-        ),
+        ("a = <<E\nx", "line 1, column 5: unterminated heredoc"),
         (
             "a = <<E x\nE",
             "line 1, column 5: expected a delimiter after \"<<\"",

@@ -154,7 +154,10 @@ pub fn write_alias(
     };
     let mut others = target.aliases.iter().filter(|other| other.id != alias.id);
     if others.any(|other| other.mount == alias.mount) {
-        return wrong("canonical_id", "the entity already has an alias at this mount");
+        return wrong(
+            "canonical_id",
+            "the entity already has an alias at this mount",
+        );
     }
     let mut txn = Txn::default();
     if let Some(source) = source.filter(|source| source.id != target.id) {

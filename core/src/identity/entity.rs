@@ -79,7 +79,10 @@ pub fn write(
     let found = match id {
         None => named,
         Some(id) if named.as_ref().is_some_and(|named| named.id != *id) => {
-            return Err(TokenError::argument("name", "another entity already has this name"));
+            return Err(TokenError::argument(
+                "name",
+                "another entity already has this name",
+            ));
         }
         Some(id) => {
             let found = read(context, id)?;
@@ -87,7 +90,10 @@ pub fn write(
         }
     };
     if change.policies.as_ref().is_some_and(PolicySet::is_root) {
-        return Err(TokenError::argument("policies", "an entity cannot have the root policy"));
+        return Err(TokenError::argument(
+            "policies",
+            "an entity cannot have the root policy",
+        ));
     }
     let is_new = found.is_none();
     let before = found.map_or_else(

@@ -79,7 +79,9 @@ pub(super) fn storable_attributes(
         if bytes > MOUNT_HEADERS_BYTES_MAX
             || names.iter().any(|name| name.contains(char::is_control))
         {
-            let problem = format!("must be at most {MOUNT_HEADERS_BYTES_MAX} bytes, without control characters");
+            let problem = format!(
+                "must be at most {MOUNT_HEADERS_BYTES_MAX} bytes, without control characters"
+            );
             return Err(MountError::argument(field, problem));
         }
     }

@@ -352,7 +352,9 @@ fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
     let is_text = |text: &String| !text.chars().any(char::is_control);
     let text = &record.description;
     if text.len() > MOUNT_DESCRIPTION_BYTES_MAX || !is_text(text) {
-        let problem = format!("must be at most {MOUNT_DESCRIPTION_BYTES_MAX} bytes, without control characters");
+        let problem = format!(
+            "must be at most {MOUNT_DESCRIPTION_BYTES_MAX} bytes, without control characters"
+        );
         return refuse("description", problem);
     }
     let options = || {
@@ -365,7 +367,8 @@ fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
     if options().map(String::len).sum::<usize>() > MOUNT_OPTIONS_BYTES_MAX
         || !options().all(is_text)
     {
-        let problem = format!("must be at most {MOUNT_OPTIONS_BYTES_MAX} bytes, without control characters");
+        let problem =
+            format!("must be at most {MOUNT_OPTIONS_BYTES_MAX} bytes, without control characters");
         return refuse("options", problem);
     }
     for (field, names) in [
@@ -374,9 +377,10 @@ fn check(record: &MountRecord, system_max: Ttl) -> Result<(), MountError> {
     ] {
         let bytes: usize = names.iter().map(String::len).sum();
         if bytes > MOUNT_AUDIT_KEYS_BYTES_MAX || !names.iter().all(is_text) {
-            let problem =
-                format!("must be at most {MOUNT_AUDIT_KEYS_BYTES_MAX} bytes, without control \
-                     characters");
+            let problem = format!(
+                "must be at most {MOUNT_AUDIT_KEYS_BYTES_MAX} bytes, without control \
+                     characters"
+            );
             return refuse(field, problem);
         }
     }

@@ -32,8 +32,10 @@ pub enum PolicyErrorKind {
     #[error("a policy path must not exceed {POLICY_PATH_BYTES_MAX} bytes")]
     PathTooLong,
     /// A list or parameter map exceeds [`POLICY_PARAMETERS_MAX`].
-    #[error("a list or parameter map in a rule must not have more than {POLICY_PARAMETERS_MAX} \
-         entries")]
+    #[error(
+        "a list or parameter map in a rule must not have more than {POLICY_PARAMETERS_MAX} \
+         entries"
+    )]
     TooManyParameters,
     /// The input is not base64, or does not decode to UTF-8.
     #[error("not valid base64-encoded UTF-8 text")]

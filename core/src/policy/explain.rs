@@ -104,10 +104,16 @@ impl fmt::Display for DecidingRule {
             None if names.is_empty() => f.write_str("none of the token's policies exists"),
             None => write!(f, "no rule in {policies} matches the path"),
             Some(path) if self.capabilities.contains(Capability::Deny) => {
-                write!(f, "the deciding rule, path {path:?} in {policies}, denies access")
+                write!(
+                    f,
+                    "the deciding rule, path {path:?} in {policies}, denies access"
+                )
             }
             Some(path) if granted.is_empty() => {
-                write!(f, "the deciding rule, path {path:?} in {policies}, grants nothing")
+                write!(
+                    f,
+                    "the deciding rule, path {path:?} in {policies}, grants nothing"
+                )
             }
             Some(path) => {
                 let granted = granted.join(", ");

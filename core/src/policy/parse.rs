@@ -164,7 +164,10 @@ fn add_rule(
         ));
     }
     if rule.grant.demands.consent {
-        notes.push("mfa_methods and control_group are not supported, so requests to this path are denied".to_owned());
+        notes.push(
+            "mfa_methods and control_group are not supported, so requests to this path are denied"
+                .to_owned(),
+        );
     }
     let place = format!("{}: path {:?}", path.at, path.text);
     policy

@@ -81,10 +81,14 @@ pub fn write_lease_count(
         .iter()
         .filter(|quota| quota.name != action.name);
     if others.clone().any(|quota| quota.path.is_same(&path)) {
-        return Err(QuotaError::argument("path", "another lease count quota already has this path"));
+        return Err(QuotaError::argument(
+            "path",
+            "another lease count quota already has this path",
+        ));
     }
     if others.count() >= LEASE_QUOTAS_MAX {
-        let problem = format!("the limit of {LEASE_QUOTAS_MAX} lease count quotas has been reached");
+        let problem =
+            format!("the limit of {LEASE_QUOTAS_MAX} lease count quotas has been reached");
         return Err(QuotaError::argument("name", problem));
     }
     let known = record

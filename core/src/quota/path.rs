@@ -24,7 +24,10 @@ impl QuotaPath {
         }
         // `ab*` would match part of a segment.
         if bare.len() < text.len() && !bare.is_empty() && !bare.ends_with('/') {
-            return Err("a quota applies to whole path segments; write a/* to cover everything under a".to_owned());
+            return Err(
+                "a quota applies to whole path segments; write a/* to cover everything under a"
+                    .to_owned(),
+            );
         }
         let bare = bare.strip_suffix('/').unwrap_or(bare);
         let path = match bare {

@@ -81,7 +81,9 @@ pub fn write_rate_limit(
     let action = permit.action();
     check_name(&action.name)?;
     let rate = u32::try_from(action.rate).ok().filter(|rate| *rate > 0);
-    let rate = rate.ok_or_else(|| QuotaError::argument("rate", format!("must be between 1 and {}", u32::MAX)))?;
+    let rate = rate.ok_or_else(|| {
+        QuotaError::argument("rate", format!("must be between 1 and {}", u32::MAX))
+    })?;
     let interval = match time("interval", action.interval)? {
         Some(interval) => interval,
         None => Ttl::from_seconds(INTERVAL_SECONDS_DEFAULT)
@@ -97,7 +99,10 @@ pub fn write_rate_limit(
         .iter()
         .filter(|limit| limit.name != action.name);
     if others.clone().any(|limit| limit.path.is_same(&path)) {
-        return Err(QuotaError::argument("path", "another rate limit already has this path"));
+        return Err(QuotaError::argument(
+            "path",
+            "another rate limit already has this path",
+        ));
     }
     if others.count() >= RATE_LIMITS_MAX {
         let problem = format!("the maximum of {RATE_LIMITS_MAX} rate limits has been reached");

@@ -74,14 +74,18 @@ pub(super) fn write_config(
     }
     if let Some(operations) = change.max_operations {
         if !(ROTATION_OPERATIONS_MIN..=ROTATION_OPERATIONS_MAX).contains(&operations) {
-            return Err(SealError::Rotation("max_operations: must be between 1000000 and 3865470566"));
+            return Err(SealError::Rotation(
+                "max_operations: must be between 1000000 and 3865470566",
+            ));
         }
         wanted.max_operations = operations;
     }
     if let Some(interval) = change.interval {
         let is_short = interval.as_seconds() < ROTATION_INTERVAL_SECONDS_MIN;
         if is_short && !interval.is_zero() {
-            return Err(SealError::Rotation("interval: must be at least 24 hours, or 0 to disable rotation by age"));
+            return Err(SealError::Rotation(
+                "interval: must be at least 24 hours, or 0 to disable rotation by age",
+            ));
         }
         wanted.interval = (!interval.is_zero()).then_some(interval);
     }

@@ -18,7 +18,9 @@ pub struct Cidrs(Vec<IpNet>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CidrError {
     /// The string is neither a CIDR block nor an IP address.
-    #[error("invalid CIDR block; use an IP address with an optional prefix length, such as 10.0.0.0/8")]
+    #[error(
+        "invalid CIDR block; use an IP address with an optional prefix length, such as 10.0.0.0/8"
+    )]
     Malformed,
     /// There are too many blocks.
     #[error("must not contain more than {BOUND_CIDRS_MAX} CIDR blocks")]

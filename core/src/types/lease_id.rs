@@ -23,7 +23,9 @@ pub struct LeaseId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseIdError {
     /// The last segment is not in a form that the server generates.
-    #[error("a lease ID must end with \"/\" followed by {LEASE_ID_RANDOM_CHARS} letters and digits")]
+    #[error(
+        "a lease ID must end with \"/\" followed by {LEASE_ID_RANDOM_CHARS} letters and digits"
+    )]
     Suffix,
     /// The part before the last segment is not a valid path.
     #[error(transparent)]

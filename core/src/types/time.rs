@@ -63,7 +63,9 @@ pub enum TtlError {
     #[error("a duration must not exceed {TTL_SECONDS_MAX} seconds")]
     TooLong,
     /// The syntax is invalid.
-    #[error("invalid duration; use seconds (90) or whole numbers with units (60s, 20m, 1h30m, 10d)")]
+    #[error(
+        "invalid duration; use seconds (90) or whole numbers with units (60s, 20m, 1h30m, 10d)"
+    )]
     Malformed,
 }
 

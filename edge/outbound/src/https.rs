@@ -85,7 +85,10 @@ pub async fn request(
     reach: Reach,
     wait: Duration,
 ) -> Result<(u16, zeroize::Zeroizing<Vec<u8>>), Unanswered> {
-    let uri: Uri = asked.url.parse().map_err(|_| "the address is not a valid URL")?;
+    let uri: Uri = asked
+        .url
+        .parse()
+        .map_err(|_| "the address is not a valid URL")?;
     let (is_tls, usual_port) = match uri.scheme_str() {
         Some("https") => (true, HTTPS_PORT),
         Some("http") if reach.plain => (false, HTTP_PORT),
@@ -106,12 +109,16 @@ pub async fn request(
         .filter(|found| reach.near || is_outside(found.ip()))
         .collect();
     if addresses.is_empty() {
-        return Err(format!("{name} has no permitted address: link-local, unspecified and cloud metadata \
-             addresses are blocked").into());
+        return Err(format!(
+            "{name} has no permitted address: link-local, unspecified and cloud metadata \
+             addresses are blocked"
+        )
+        .into());
     }
     let tls = match is_tls {
         true => {
-            let server = ServerName::try_from(host).map_err(|_| "the host is not a valid TLS server name")?;
+            let server = ServerName::try_from(host)
+                .map_err(|_| "the host is not a valid TLS server name")?;
             Some((tls(&asked.authorities)?, server))
         }
         false => None,
@@ -171,7 +178,8 @@ pub fn authorities(pem: &str) -> Result<RootCertStore, String> {
     }
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate = certificate.map_err(|error| format!("invalid CA certificate: {error}"))?;
+        let certificate =
+            certificate.map_err(|error| format!("invalid CA certificate: {error}"))?;
         let added = roots.add(certificate);
         added.map_err(|error| format!("invalid CA certificate: {error}"))?;
     }

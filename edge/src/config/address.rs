@@ -67,7 +67,8 @@ pub(super) fn read_unix(section: &mut Section) -> Result<UnixAddress, ConfigErro
     let mode = section.mode("socket_mode", MODE_BITS)?;
     let user = section.parse("socket_user", as_user)?;
     let group = section.parse("socket_group", as_group)?;
-    let path = path.ok_or_else(|| section.error("address", "is required; set it to the socket's path"))?;
+    let path =
+        path.ok_or_else(|| section.error("address", "is required; set it to the socket's path"))?;
     // Setting a group implies that the group should have access.
     let usual = if group.is_some() {
         GROUP_MODE
@@ -98,7 +99,8 @@ fn id_of(value: &Value, file: &str) -> Result<u32, String> {
     if let Ok(id) = name.parse() {
         return Ok(id);
     }
-    let known = std::fs::read_to_string(file).map_err(|error| format!("failed to read {file}: {error}"))?;
+    let known =
+        std::fs::read_to_string(file).map_err(|error| format!("failed to read {file}: {error}"))?;
     let id = known.lines().find_map(|line| {
         let mut fields = line.split(':');
         let is_it = fields.next() == Some(name.as_str());

@@ -17,7 +17,8 @@ use super::values::{Value, as_string};
 const REACHABLE: &str =
     r#"include "flags" "forwardable" | include "flags" "up" | sort "default,type,size""#;
 
-const KNOWN: &str = "use an IP address, {{ GetPrivateIP }}, {{ GetPublicIP }} or {{ GetInterfaceIP \"eth0\" }}";
+const KNOWN: &str =
+    "use an IP address, {{ GetPrivateIP }}, {{ GetPublicIP }} or {{ GetInterfaceIP \"eth0\" }}";
 
 /// One address of a local network interface.
 #[derive(Clone, Debug)]
@@ -65,7 +66,8 @@ pub fn fill(text: &str) -> Result<String, String> {
 
 /// Returns the local addresses, ordered by interface index.
 fn of_this_machine() -> Result<Vec<Interface>, String> {
-    let mut all = if_addrs::get_if_addrs().map_err(|error| format!("failed to list network interfaces: {error}"))?;
+    let mut all = if_addrs::get_if_addrs()
+        .map_err(|error| format!("failed to list network interfaces: {error}"))?;
     all.sort_by_key(|one| one.index);
     // This works only on Linux. Elsewhere, no interface is the default and all count as up.
     let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
@@ -123,7 +125,10 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
     for step in words(&meaning)?.iter().chain(&steps) {
         match step.as_slice() {
             step if is_address => {
-                return Err(format!("{:?} cannot be applied to a single address", step.join(" ")));
+                return Err(format!(
+                    "{:?} cannot be applied to a single address",
+                    step.join(" ")
+                ));
             }
             ["attr", "address"] => {
                 found.truncate(1);
@@ -143,7 +148,9 @@ fn evaluate(template: &str, all: &[Interface]) -> Result<IpAddr, String> {
                 .map(|one| one.at.addr().to_string())
                 .collect();
             let several = several.join(", ");
-            Err(format!("exactly one address is required, but several match: {several}"))
+            Err(format!(
+                "exactly one address is required, but several match: {several}"
+            ))
         }
     }
 }
@@ -197,7 +204,12 @@ fn meaning(function: &[&str]) -> Option<String> {
 
 /// Applies one pipeline step to a list of interfaces.
 fn apply(step: &[&str], mut list: Vec<Interface>) -> Result<Vec<Interface>, String> {
-    let misfit = |count: &str| format!("{:?}: {count} is not a number in the valid range", step.join(" "));
+    let misfit = |count: &str| {
+        format!(
+            "{:?}: {count} is not a number in the valid range",
+            step.join(" ")
+        )
+    };
     match step {
         ["include", what, values] => {
             // Networks may be `|`-separated. Matches of the first one come first.
@@ -385,17 +397,32 @@ mod tests {
             ("", "is not supported"),
             ("GetInterfaceIP \"lo", "unterminated quote"),
             ("GetAllInterfaces", "is a list"),
-            ("GetPrivateIP | limit 1", "cannot be applied to a single address"),
-            ("GetAllInterfaces | math \"address\" \"+1\"", "is not supported"),
+            (
+                "GetPrivateIP | limit 1",
+                "cannot be applied to a single address",
+            ),
+            (
+                "GetAllInterfaces | math \"address\" \"+1\"",
+                "is not supported",
+            ),
             ("GetAllInterfaces | attr \"name\"", "is not supported"),
             ("GetAllInterfaces | limit", "is not supported"),
-            ("GetAllInterfaces | limit many", "is not a number in the valid range"),
+            (
+                "GetAllInterfaces | limit many",
+                "is not a number in the valid range",
+            ),
             (
                 "GetAllInterfaces | limit 0 | attr \"address\"",
                 "no local address",
             ),
-            ("GetAllInterfaces | offset 11", "is not a number in the valid range"),
-            ("GetAllInterfaces | offset -11", "is not a number in the valid range"),
+            (
+                "GetAllInterfaces | offset 11",
+                "is not a number in the valid range",
+            ),
+            (
+                "GetAllInterfaces | offset -11",
+                "is not a number in the valid range",
+            ),
             ("GetAllInterfaces | sort \"default,age\"", "sort \"age\""),
             ("GetAllInterfaces | unique \"type\"", "is not supported"),
             (
@@ -406,8 +433,14 @@ mod tests {
                 "GetAllInterfaces | include \"name\" \"eth[0-9]\"",
                 "not a supported address filter",
             ),
-            ("GetAllInterfaces | include \"flags\" \"fast\"", "not a supported address filter"),
-            ("GetAllInterfaces | include \"rfc\" \"1\"", "not a supported address filter"),
+            (
+                "GetAllInterfaces | include \"flags\" \"fast\"",
+                "not a supported address filter",
+            ),
+            (
+                "GetAllInterfaces | include \"rfc\" \"1\"",
+                "not a supported address filter",
+            ),
             (
                 "GetAllInterfaces | exclude \"network\" \"::/0|10.0.0.0/8\"",
                 "not a supported address filter",

@@ -132,7 +132,8 @@ fn read_tls(section: &mut Section, may_be_plain: bool) -> Result<ListenerTls, Co
     let cert = cert.ok_or_else(|| section.error("tls_cert_file", needed))?;
     let key = key.ok_or_else(|| section.error("tls_key_file", needed))?;
     if require && (not_asked || client_ca.is_none()) {
-        let problem = "requires tls_client_ca_file, and cannot be combined with tls_disable_client_certs";
+        let problem =
+            "requires tls_client_ca_file, and cannot be combined with tls_disable_client_certs";
         return Err(section.error("tls_require_and_verify_client_cert", problem));
     }
     let mut files = TlsFiles::new(cert.value, key.value);
@@ -181,7 +182,10 @@ fn read_cipher_suites(section: &mut Section) -> Result<Option<Vec<String>>, Conf
         return Err(section.error_at(set.origin, key, problem));
     }
     if !others.is_empty() {
-        let text = format!("ignoring unknown or weak cipher suites: {}", others.join(", "));
+        let text = format!(
+            "ignoring unknown or weak cipher suites: {}",
+            others.join(", ")
+        );
         section.warn(&set.origin, key, &text);
     }
     Ok(Some(offered.into_iter().map(str::to_owned).collect()))

@@ -134,7 +134,10 @@ mod tests {
                 "requires proxy_protocol_authorized_addrs",
             ),
             ("proxy_protocol_behavior = \"always\"", "not one of"),
-            ("x_forwarded_for_authorized_addrs = []", "must contain at least one address"),
+            (
+                "x_forwarded_for_authorized_addrs = []",
+                "must contain at least one address",
+            ),
             (
                 "x_forwarded_for_authorized_addrs = \"balancer\"",
                 "invalid CIDR block",

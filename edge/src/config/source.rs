@@ -72,7 +72,9 @@ pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
         .map_err(|e| unreadable(path, e))?
         .len();
     if size > FILE_BYTES_MAX {
-        return Err(wrong(format!("the file is larger than {FILE_BYTES_MAX} bytes")));
+        return Err(wrong(format!(
+            "the file is larger than {FILE_BYTES_MAX} bytes"
+        )));
     }
     let bytes = std::fs::read(path).map_err(|e| unreadable(path, e))?;
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
@@ -82,7 +84,9 @@ pub fn read(path: &Path) -> Result<(Arc<Path>, Document), ConfigError> {
         let good = error.utf8_error().valid_up_to();
         let before = error.as_bytes().iter().take(good);
         let line = before.filter(|byte| **byte == b'\n').count() + 1;
-        wrong(format!("line {line} is not valid UTF-8; save the file as UTF-8"))
+        wrong(format!(
+            "line {line} is not valid UTF-8; save the file as UTF-8"
+        ))
     })?;
     parse(path, &text)
 }

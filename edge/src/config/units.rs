@@ -93,7 +93,8 @@ fn port_number(text: &str) -> Result<u16, String> {
     if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
         return Err(format!("{text:?} is not a valid port"));
     }
-    text.parse().map_err(|_| format!("{text:?} is not a valid port"))
+    text.parse()
+        .map_err(|_| format!("{text:?} is not a valid port"))
 }
 
 /// An advertised host name or IP address, and its port.
@@ -112,7 +113,9 @@ impl HostPort {
         let is_address = host.parse::<IpAddr>();
         if let Ok(address) = is_address {
             if address.is_unspecified() {
-                return Err(format!("{host} is a wildcard address and cannot be advertised"));
+                return Err(format!(
+                    "{host} is a wildcard address and cannot be advertised"
+                ));
             }
         } else if !is_host_name(host) {
             return Err(format!("{host:?} is not a host name or IP address"));
@@ -152,7 +155,9 @@ impl HostPort {
         } else {
             match authority.rsplit_once(':') {
                 Some((host, _)) if host.contains(':') => {
-                    return Err(format!("{authority:?}: an IPv6 address must be in brackets"));
+                    return Err(format!(
+                        "{authority:?}: an IPv6 address must be in brackets"
+                    ));
                 }
                 Some((host, port)) => (host, Some(port)),
                 None => (authority, None),

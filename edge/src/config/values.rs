@@ -27,7 +27,9 @@ fn mismatch(wanted: &str, got: &Value) -> String {
 pub fn as_string(value: &Value) -> Result<String, String> {
     match &value.kind {
         NodeKind::Text(word) if word.text.is_empty() => Err("must not be empty".into()),
-        NodeKind::Text(word) if word.text.contains('\0') => Err("must not contain a NUL character".into()),
+        NodeKind::Text(word) if word.text.contains('\0') => {
+            Err("must not contain a NUL character".into())
+        }
         NodeKind::Text(word) => Ok(word.text.clone()),
         NodeKind::Number(digits) => Ok(digits.clone()),
         _ => Err(mismatch("a string", value)),

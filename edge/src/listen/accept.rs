@@ -130,7 +130,11 @@ where
                         warned = Some(Instant::now());
                         let max = shared.limits.connections_max;
                         let remote = remote.map(tracing::field::display);
-                        tracing::warn!(remote, max, "connection rejected: the listener is at its connection limit");
+                        tracing::warn!(
+                            remote,
+                            max,
+                            "connection rejected: the listener is at its connection limit"
+                        );
                     }
                     continue;
                 }

@@ -67,7 +67,11 @@ pub(super) async fn client_of(
     let policy = protocol.header_of(remote.ip());
     match policy {
         Header::Unread => return Ok(remote),
-        Header::Refused => return Err(io::Error::other("the peer is not in proxy_protocol_authorized_addrs")),
+        Header::Refused => {
+            return Err(io::Error::other(
+                "the peer is not in proxy_protocol_authorized_addrs",
+            ));
+        }
         Header::Believed | Header::Ignored => {}
     }
     let mut seen = vec![0; PROXY_HEADER_BYTES_MAX];

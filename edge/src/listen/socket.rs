@@ -104,7 +104,10 @@ async fn bind_file(at: &UnixAddress) -> Result<Socket> {
     };
     if at.user.is_some() || at.group.is_some() {
         chown(path, at.user, at.group).map_err(|error| {
-            Error::new(error.kind(), format!("failed to apply socket_user and socket_group: {error}"))
+            Error::new(
+                error.kind(),
+                format!("failed to apply socket_user and socket_group: {error}"),
+            )
         })?;
     }
     fs::set_permissions(path, fs::Permissions::from_mode(at.mode))?;

@@ -233,7 +233,10 @@ async fn call(
 async fn until(what: &str, mut good: impl FnMut() -> bool) {
     let by = tokio::time::Instant::now() + PATIENCE;
     while !good() {
-        assert!(tokio::time::Instant::now() < by, "timed out waiting for {what}");
+        assert!(
+            tokio::time::Instant::now() < by,
+            "timed out waiting for {what}"
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -609,7 +612,10 @@ async fn shutdown_drains_what_is_in_flight() {
     server.stop.cancel();
     let by = tokio::time::Instant::now() + PATIENCE;
     while TcpStream::connect(server.address).await.is_ok() {
-        assert!(tokio::time::Instant::now() < by, "the listener still accepts connections");
+        assert!(
+            tokio::time::Instant::now() < by,
+            "the listener still accepts connections"
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert!(!server.done.is_finished());

@@ -279,7 +279,12 @@ fn mistakes_are_refused_with_line_and_path() {
             Some("x"),
             "must not be less than",
         ),
-        ("path \"x/+*\" {}", 1, Some("x/+*"), "is not a valid wildcard"),
+        (
+            "path \"x/+*\" {}",
+            1,
+            Some("x/+*"),
+            "is not a valid wildcard",
+        ),
         (
             "path \"x\" \"y\" { policy = \"deny\" }",
             1,

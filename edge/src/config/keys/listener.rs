@@ -14,8 +14,10 @@ const TLS_VERSION: Takes = Takes::Text("`tls12` or `tls13`");
 const MINUTE: Duration = Duration::from_secs(60);
 const TEN_MINUTES: Duration = Duration::from_secs(600);
 const MONTH: Duration = Duration::from_secs(30 * 86_400);
-const NO_FORWARDED_CERTIFICATES: &str = "client certificates are accepted only from the TLS connection";
-const NETWORKS: Takes = Takes::Text("IP addresses or CIDR blocks, as a list or a comma-separated string");
+const NO_FORWARDED_CERTIFICATES: &str =
+    "client certificates are accepted only from the TLS connection";
+const NETWORKS: Takes =
+    Takes::Text("IP addresses or CIDR blocks, as a list or a comma-separated string");
 /// Far more than any real proxy chain.
 const HOP_SKIPS_MAX: u64 = 100;
 const JSON_LIMITS: &str = "JSON body limits are not configurable";
@@ -263,10 +265,22 @@ pub(super) const FOREIGN: ForeignKeys = &[
         "x_forwarded_for_client_cert_header_decoders",
         Refused(NO_FORWARDED_CERTIFICATES),
     ),
-    ("http_idle_timeout", Ignored("use max_connection_idle instead")),
-    ("http_read_header_timeout", Ignored("use handshake_timeout instead")),
-    ("http_read_timeout", Ignored("use max_request_duration instead")),
-    ("http_write_timeout", Ignored("use max_request_duration instead")),
+    (
+        "http_idle_timeout",
+        Ignored("use max_connection_idle instead"),
+    ),
+    (
+        "http_read_header_timeout",
+        Ignored("use handshake_timeout instead"),
+    ),
+    (
+        "http_read_timeout",
+        Ignored("use max_request_duration instead"),
+    ),
+    (
+        "http_write_timeout",
+        Ignored("use max_request_duration instead"),
+    ),
     ("max_request_json_memory", Ignored(JSON_LIMITS)),
     ("max_request_json_strings", Ignored(JSON_LIMITS)),
     ("max_json_depth", Ignored(JSON_LIMITS)),
@@ -284,8 +298,10 @@ pub(super) const FOREIGN: ForeignKeys = &[
     ("cors_allow_credentials", Ignored(NO_CORS)),
     (
         "telemetry",
-        Ignored("metrics are served on a separate address; set prometheus_address in the \
-             telemetry stanza"),
+        Ignored(
+            "metrics are served on a separate address; set prometheus_address in the \
+             telemetry stanza",
+        ),
     ),
     ("profiling", Ignored("there is no profiling endpoint")),
     (

@@ -43,7 +43,8 @@ impl Step for EnforceDeadline {
             None => None,
             Some(Some(timeout)) => Some(timeout),
             Some(None) => {
-                let message = "grpc-timeout must be 1 to 8 digits followed by one of H, M, S, m, u or n";
+                let message =
+                    "grpc-timeout must be 1 to 8 digits followed by one of H, M, S, m, u or n";
                 return refusal(Code::InvalidArgument, "BAD_TIMEOUT", message, Applied::No)
                     .into_http();
             }

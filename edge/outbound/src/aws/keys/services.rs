@@ -50,7 +50,8 @@ fn end(text: &str) -> Option<SystemTime> {
 
 fn told(body: &[u8]) -> Result<Found, String> {
     // Discard the parser's error, which may quote the secret response.
-    let told: Told = serde_json::from_slice(body).map_err(|_| "the response contains no credentials")?;
+    let told: Told =
+        serde_json::from_slice(body).map_err(|_| "the response contains no credentials")?;
     Ok(Found {
         until: told.expiration.as_deref().and_then(end),
         keys: AwsKeys {
@@ -149,17 +150,16 @@ impl KeyFinder {
             return Ok(None);
         };
         if !may_be_asked(&url) {
-            let problem =
-                "AWS_CONTAINER_CREDENTIALS_FULL_URI must use https://, or a loopback, ECS \
+            let problem = "AWS_CONTAINER_CREDENTIALS_FULL_URI must use https://, or a loopback, ECS \
                  or EKS address";
             return Err(problem.to_owned());
         }
         let token = match self.env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
             Some(file) => {
                 let token = tokio::fs::read_to_string(&file).await;
-                Some(Zeroizing::new(
-                    token.map_err(|error| format!("failed to read {file}: {error}"))?,
-                ))
+                Some(Zeroizing::new(token.map_err(|error| {
+                    format!("failed to read {file}: {error}")
+                })?))
             }
             None => self
                 .env("AWS_CONTAINER_AUTHORIZATION_TOKEN")
@@ -179,7 +179,8 @@ impl KeyFinder {
         let at = at.as_deref().unwrap_or(OF_MACHINES).trim_end_matches('/');
         let ttl = ("x-aws-ec2-metadata-token-ttl-seconds", "300");
         let token = ask("PUT", &format!("{at}/latest/api/token"), Some(ttl)).await?;
-        let token = std::str::from_utf8(&token).map_err(|_| "the IMDS session token is not valid UTF-8")?;
+        let token =
+            std::str::from_utf8(&token).map_err(|_| "the IMDS session token is not valid UTF-8")?;
         let token = Some(("x-aws-ec2-metadata-token", token));
         let roles = ask("GET", &format!("{at}{ROLES}"), token).await?;
         let role = std::str::from_utf8(&roles).unwrap_or_default();
