@@ -21,7 +21,7 @@ const PUBLIC: &[&str] = &[
     "tenure/v1/backup.proto",
     "tenure/v1/errors.proto",
 ];
-/// Keys and answers are zeroized when they are dropped.
+/// Messages that hold keys or secret responses. They are zeroized on drop.
 const ZEROIZED: &[&str] = &[
     ".tenure.state.v1.Keyring",
     ".tenure.state.v1.BarrierKey",
@@ -44,16 +44,16 @@ const ZEROIZED: &[&str] = &[
     ".tenure.v1.WrapResponse",
     ".tenure.v1.UnwrapResponse",
 ];
-/// Plaintext of what the barrier seals: none of it has a `Debug`.
+/// The plaintext of stored records. These messages do not implement `Debug`.
 const STATE: &str = ".tenure.state.v1";
-/// Messages between nodes that hold a secret: src/redact.rs writes their `Debug`.
+/// Peer messages that hold a secret. `src/redact.rs` implements their `Debug`.
 const INTERNAL_SECRET: &[&str] = &[
     ".tenure.internal.v1.ForwardRequest",
     ".tenure.internal.v1.ForwardResponse",
     ".tenure.internal.v1.JoinRequest",
     ".tenure.internal.v1.ChallengeProof",
 ];
-/// Public messages that hold a secret: src/redact.rs writes their `Debug`.
+/// Public messages that hold a secret. `src/redact.rs` implements their `Debug`.
 const SECRET: &[&str] = &[
     ".tenure.v1.Auth",
     ".tenure.v1.TokenInfo",
@@ -108,7 +108,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=tenure");
     let out = PathBuf::from(env::var("OUT_DIR")?);
 
-    // Reflection shows the public contract only.
+    // Reflection exposes only the public API.
     let public = protox::compile(PUBLIC, ["."])?;
     fs::write(out.join("tenure_v1.bin"), public.encode_to_vec())?;
     fs::write(out.join("rpcs.rs"), rpcs(&public))?;
@@ -116,12 +116,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let all = protox::compile(PUBLIC.iter().chain(INTERNAL), ["."])?;
     let mut builder = tonic_prost_build::configure()
         .bytes(".tenure.internal.v1")
-        // Pieces of a file are passed on, not copied.
+        // Snapshot chunks are forwarded without copying.
         .bytes(".tenure.v1.SaveSnapshotResponse")
         .bytes(".tenure.v1.RestoreSnapshotRequest")
-        // Ordered maps: equal messages give equal bytes on every node.
+        // Ordered maps make equal messages encode to equal bytes on every node.
         .btree_map(".tenure.internal.v1")
-        // Kept answers are found by the encoded request.
+        // Idempotency records are matched by the encoded request.
         .btree_map(".tenure.v1.AuditDevice")
         .btree_map(".tenure.v1.CreateTokenRequest")
         .btree_map(".tenure.v1.MountRequest")
@@ -138,7 +138,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// What the services say of each request: an `impl Rpc`, and one list of all requests.
+/// Generates an `impl Rpc` for each request, and a macro that lists all unary requests.
 fn rpcs(public: &FileDescriptorSet) -> String {
     let (mut impls, mut list) = (String::new(), String::new());
     for file in &public.file {

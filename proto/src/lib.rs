@@ -1,18 +1,19 @@
-//! The contract: what clients call (`v1`) and what nodes say to one another and keep on
-//! disk (`internal`). Generated from the `.proto` files beside this crate's manifest; it
-//! must never hold logic.
+//! Tenure's protobuf definitions: the public API (`v1`), peer messages and Raft storage
+//! (`internal`), and stored records (`state`). Generated from the `.proto` files in this crate,
+//! which must not contain logic.
 
 #![allow(missing_docs, clippy::all, clippy::pedantic)]
 
 mod redact;
 
-/// A request, with what its service says of it.
+/// A request message, with its RPC method and response type.
 pub trait Rpc: prost::Message + Default + Clone + 'static {
-    /// The path of the method, "/tenure.v1.TokenService/CreateToken".
+    /// The method path, such as `/tenure.v1.TokenService/CreateToken`.
     const METHOD: &'static str;
-    /// Full name of the message, "tenure.v1.CreateTokenRequest"; empty if it isn't part of the contract.
+    /// The full message name, such as `tenure.v1.CreateTokenRequest`. Empty if the message is not
+    /// part of the public API.
     const MESSAGE: &'static str;
-    /// What answers it; of a stream, one message of it.
+    /// The response message. For a streaming RPC, one message of the stream.
     type Answer: prost::Message + Default + 'static;
 }
 
@@ -26,7 +27,7 @@ pub mod v1 {
 
     include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));
 
-    /// What a restore is asked for with, before the pieces of its file.
+    /// The first message of a restore, which precedes the snapshot chunks.
     impl crate::Rpc for RestoreOptions {
         const METHOD: &'static str = <RestoreSnapshotRequest as crate::Rpc>::METHOD;
         const MESSAGE: &'static str = "tenure.v1.RestoreOptions";
@@ -34,12 +35,12 @@ pub mod v1 {
     }
 }
 
-/// Node to node, and on disk.
+/// Peer messages and Raft's on-disk records.
 pub mod internal {
     tonic::include_proto!("tenure.internal.v1");
 }
 
-/// The typed records of the replicated state: what the barrier seals.
+/// The typed records of the replicated state, before the barrier encrypts them.
 pub mod state {
     tonic::include_proto!("tenure.state.v1");
 }

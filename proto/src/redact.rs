@@ -1,12 +1,11 @@
-//! `Debug` of the public messages that hold a secret: every field but the secret. It must
-//! never show one.
+//! `Debug` implementations that redact the secret fields of messages.
 
 use std::fmt;
 
 use crate::{internal, v1};
 
-/// `Name: (secret fields) (other fields)`, in the order in which they are shown. A message
-/// gets here by being on the list `SECRET` of build.rs.
+/// Implements `Debug` from `Name: (secret fields) (other fields)`, printing the fields in that
+/// order. Each message must be listed in `SECRET` or `INTERNAL_SECRET` in `build.rs`.
 macro_rules! redacted_debug {
     ($package:ident; $($name:ident: ($($secret:ident),*) ($($shown:ident),*);)*) => {$(
         impl fmt::Debug for $package::$name {
@@ -92,7 +91,7 @@ redacted_debug! {
     ChallengeProof: (answer) (challenge);
 }
 
-/// What an event is about holds no secret; it lies within a message that does.
+/// The subject holds no secret, but its parent message does, so it has no derived `Debug`.
 impl fmt::Debug for v1::lease_event::Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (kind, name) = match self {
