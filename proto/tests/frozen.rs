@@ -1,6 +1,6 @@
-//! Frozen bytes of the messages that nodes keep on disk or send in snapshots. Released
-//! versions wrote exactly these: a test that fails here means that a field was renumbered
-//! or retyped. (raft/tests/frozen.rs pins whole databases.)
+//! Pins the encoding of the messages that nodes store on disk or send in snapshots. Released
+//! versions wrote exactly these bytes, so a failure means that a field was renumbered or retyped.
+//! `raft/tests/frozen.rs` pins whole databases.
 
 #![allow(clippy::unwrap_used)]
 

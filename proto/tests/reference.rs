@@ -1,5 +1,5 @@
-//! The API reference of docs/api, made from the comments of the public `.proto` files. The test
-//! fails when it isn't what they say; `make docs` writes it anew.
+//! Generates the API reference in `docs/api` from the comments of the public `.proto` files. The
+//! test fails if the checked-in pages are out of date; `make docs` regenerates them.
 
 #![allow(clippy::unwrap_used)]
 
@@ -15,7 +15,7 @@ use prost_types::{
 const WRITE: &str = "TENURE_WRITE_DOCS";
 const PACKAGE: &str = ".tenure.v1.";
 
-/// Comments of a file by the path of what they stand on.
+/// A file's comments, keyed by the descriptor path of the element that they document.
 type Comments = BTreeMap<Vec<i32>, String>;
 
 #[test]
@@ -55,11 +55,11 @@ fn the_reference_is_what_the_contract_says() {
     assert_eq!(kept, pages.keys().cloned().collect::<Vec<_>>());
     for (name, text) in &pages {
         let kept = fs::read_to_string(docs.join(name)).unwrap();
-        assert!(kept == *text, "docs/api/{name} is old: run `make docs`");
+        assert!(kept == *text, "docs/api/{name} is out of date: run `make docs`");
     }
 }
 
-/// The page on which each message and enum stands.
+/// Maps each message and enum to the page that documents it.
 fn homes(files: &[&FileDescriptorProto]) -> BTreeMap<String, String> {
     let mut homes = BTreeMap::new();
     for file in files {
@@ -88,7 +88,7 @@ fn comments(file: &FileDescriptorProto) -> Comments {
         .collect()
 }
 
-/// What stands above `syntax`, as paragraphs; indented lines are a block.
+/// Returns the comment above `syntax` as Markdown. Indented lines become a code block.
 fn about(file: &FileDescriptorProto) -> String {
     let locations = file.source_code_info.iter().flat_map(|info| &info.location);
     let above = locations.filter(|location| location.path == [12]);
@@ -110,8 +110,8 @@ fn about(file: &FileDescriptorProto) -> String {
 
 fn index(files: &[&FileDescriptorProto]) -> String {
     let mut out = String::from(
-        "# API reference\n\nPackage `tenure.v1`, made from `proto/tenure/v1` by `make docs`.\n\n\
-         | page | services | about |\n|---|---|---|\n",
+        "# API reference\n\nPackage `tenure.v1`, generated from `proto/tenure/v1` by `make \
+         docs`.\n\n| Page | Services | Description |\n|---|---|---|\n",
     );
     for file in files {
         let services: Vec<_> = (file.service.iter())
@@ -162,7 +162,7 @@ fn render_service(
     homes: &BTreeMap<String, String>,
 ) {
     heading(out, service.name(), comment(comments, path));
-    out.push_str("| call | takes | gives | about |\n|---|---|---|---|\n");
+    out.push_str("| Method | Request | Response | Description |\n|---|---|---|---|\n");
     for (index, method) in (0..).zip(&service.method) {
         let stream = |yes, name| {
             let link = linked(name, homes);
@@ -201,7 +201,7 @@ fn render_message(
     if message.field.is_empty() {
         out.push_str("No fields.\n");
     } else {
-        out.push_str("| field | type | about |\n|---|---|---|\n");
+        out.push_str("| Field | Type | Description |\n|---|---|---|\n");
     }
     for (index, field) in (0..).zip(&message.field) {
         let map = (message.nested_type.iter()).find(|nested| {
@@ -236,14 +236,14 @@ fn render_message(
 
 fn render_enum(out: &mut String, item: &EnumDescriptorProto, path: &[i32], comments: &Comments) {
     heading(out, item.name(), comment(comments, path));
-    out.push_str("| value | about |\n|---|---|\n");
+    out.push_str("| Value | Description |\n|---|---|\n");
     for (index, value) in (0..).zip(&item.value) {
         let about = cell(comment(comments, &[path, &[2, index]].concat()));
         writeln!(out, "| `{}` = {} | {about} |", value.name(), value.number()).unwrap();
     }
 }
 
-/// Type of a field, with what tells its presence.
+/// Returns a field's type, including whether it is repeated, optional or part of a oneof.
 fn kind(
     field: &FieldDescriptorProto,
     message: &DescriptorProto,
@@ -288,7 +288,7 @@ fn linked(full: &str, homes: &BTreeMap<String, String>) -> String {
     }
 }
 
-/// A text inside a table.
+/// Escapes text for a Markdown table cell.
 fn cell(text: &str) -> String {
     text.replace('|', "\\|")
 }

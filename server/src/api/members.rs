@@ -1,4 +1,4 @@
-//! The API for other members: calls that a standby passed on, on the active node.
+//! The peer API through which the active node receives calls that standbys forward.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -35,11 +35,11 @@ use crate::{
     },
 };
 
-/// The receiving side, on the active node. The pipeline comes once it is made.
+/// Executes forwarded calls. The pipeline is set once it has been constructed.
 pub struct Receiver(pub Arc<OnceLock<Arc<Pipeline>>>);
 
 impl Receiver {
-    /// The service for the peer port.
+    /// Returns the gRPC service for the peer port.
     pub fn service(self) -> ForwardServiceServer<Self> {
         ForwardServiceServer::new(self)
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
@@ -67,8 +67,8 @@ impl ForwardService for Receiver {
             return Err(unknown().into());
         };
         let call = read(request.body);
-        let call = call.map_err(|_| Error::invalid_argument("the message can't be decoded"))?;
-        // What is about one node is never passed on.
+        let call = call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+        // Node-local calls are never forwarded.
         if call.kind().access == Access::Here {
             return Err(unknown().into());
         }
@@ -88,7 +88,7 @@ impl ForwardService for Receiver {
     ) -> Result<Response<ForwardResponse>, Status> {
         use forward_restore_request::Part;
         let mut parts = request.into_inner();
-        let malformed = || Status::from(Error::invalid_argument("no restore was passed on"));
+        let malformed = || Status::from(Error::invalid_argument("the forwarded restore request is malformed or incomplete"));
         let idle = Duration::from_millis(RESTORE_IDLE_MS);
         let first = tokio::time::timeout(idle, parts.message()).await;
         let first = first.map_err(|_| malformed())??;
@@ -117,13 +117,13 @@ impl ForwardService for Receiver {
     }
 }
 
-/// Who made a call that was passed on, and until when it waits.
+/// Builds the context of a forwarded call, including its caller and deadline.
 fn context_of(request: &mut ForwardRequest) -> Result<Context, Status> {
     if request.format > FORMAT + u32::from(request.wrap.is_some()) {
-        return Err(Error::internal("a newer node forwarded a call").into());
+        return Err(Error::internal("the call was forwarded by a newer node in an unsupported format").into());
     }
     let left = Duration::from_millis(request.timeout_ms);
-    // Beyond what any call may take, a node of ours sends nothing.
+    // A restore has the longest deadline, so no member legitimately sends a longer timeout.
     let deadline = Instant::now() + left.min(Duration::from_millis(RESTORE_MS_MAX));
     let after = std::mem::take(&mut request.list_after);
     let mut context = Context::forwarded(

@@ -1,5 +1,5 @@
-//! The adapters. Each turns a message of its wire into a call of the pipeline and the
-//! answer back; it decides nothing.
+//! Protocol adapters. Each translates a wire request into a pipeline call, and the result back into
+//! a response. Adapters make no decisions.
 
 pub mod grpc;
 pub mod http;
@@ -13,12 +13,12 @@ pub use router::ApiRouter;
 
 use crate::{backup::Saves, pipeline::Pipeline, streams::Streams};
 
-/// What the adapters lead to.
+/// The server components that the adapters call.
 pub struct Services {
-    /// All calls.
+    /// Executes all calls.
     pub pipeline: Arc<Pipeline>,
-    /// What goes on after its call.
+    /// The open `KeepAlive` and `Watch` streams.
     pub streams: Streams,
-    /// Snapshots that are streamed now.
+    /// The snapshot downloads in progress.
     pub saves: Saves,
 }

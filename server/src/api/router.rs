@@ -1,4 +1,4 @@
-//! gRPC and HTTP behind one port. Looks at the content type of a request and at nothing else of it.
+//! Serves gRPC and HTTP on one port, choosing the protocol by content type.
 
 use std::{
     convert::Infallible,
@@ -18,7 +18,7 @@ use crate::{
     config::UnauthenticatedAccess,
 };
 
-/// gRPC and HTTP.
+/// Routes each request to the gRPC or the HTTP API.
 #[derive(Clone)]
 pub struct ApiRouter {
     grpc: GrpcApi,
@@ -27,7 +27,8 @@ pub struct ApiRouter {
 }
 
 impl ApiRouter {
-    /// The APIs of `services`; `others` is what else speaks gRPC. `unauthenticated_access` is the listener's.
+    /// Creates a router for one listener. `others` holds additional gRPC services, and
+    /// `unauthenticated_access` is the listener's setting.
     pub fn new(
         services: Arc<Services>,
         others: Routes,

@@ -1,5 +1,5 @@
-//! Messages as they are on the wire: requests are read by the operation that takes them, and answers are
-//! encoded once.
+//! A pass-through gRPC codec. Each operation decodes its own request, and responses are encoded
+//! only once.
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::{
@@ -9,7 +9,7 @@ use tonic::{
 
 use crate::pipeline::Answer;
 
-/// Bytes in, an answer out.
+/// Decodes requests as raw bytes and encodes pipeline responses.
 pub struct AnswerCodec;
 
 impl Codec for AnswerCodec {

@@ -44,7 +44,7 @@ fn count(
         Error::new(
             tonic::Code::InvalidArgument,
             "MALFORMED_MESSAGE",
-            "the message can't be decoded",
+            "failed to decode the request message",
         )
     };
     if depth > DEPTH_MAX {

@@ -50,7 +50,7 @@ fn decode<R: Rpc>(mut frame: Bytes) -> Result<R, Status> {
 }
 
 fn malformed() -> Status {
-    let message = "the message can't be decoded";
+    let message = "failed to decode the request message";
     Error::new(Code::InvalidArgument, "MALFORMED_MESSAGE", message).into()
 }
 

@@ -1,5 +1,5 @@
-//! The generic calls of SecretsService on paths under `sys/` and `auth/`, which are answered as over HTTP: a
-//! path means one thing. All other paths are those of mounts, and go through the pipeline as they are.
+//! Serves `SecretsService` calls on `sys/` and `auth/` paths through the HTTP routes, so that a
+//! path means the same over both protocols. Mount paths go directly to the pipeline.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ use crate::{
     pipeline::{Answer, ListWindow, wrap::WRAP_TTL},
 };
 
-/// A generic call.
+/// A `SecretsService` request that can be translated to HTTP.
 trait Generic: Rpc {
     const OPERATION: Operation;
 
     fn path(&self) -> &str;
 
-    /// Takes the data of the call, and notes what comes along beside it.
+    /// Takes the request's JSON data, and stores any pagination in the extensions.
     fn data(&mut self, beside: &mut Extensions) -> Result<Vec<u8>, Error>;
 
     fn answer(found: Found) -> Self::Answer;
@@ -107,14 +107,16 @@ generic! {
 }
 
 fn without_id(request_id: &str) -> Result<(), Error> {
-    let message = "request_id: not for paths under sys/ and auth/, whose own services take one";
+    let message = "request_id: not supported for paths under sys/ and auth/; use the dedicated \
+         service instead";
     match request_id.is_empty() {
         true => Ok(()),
         false => Err(Error::invalid_argument(message)),
     }
 }
 
-/// A page of names that are sorted: its token is the last name of the page before.
+/// Returns the requested page of a sorted list. The page token is the last name of the previous
+/// page.
 fn page(call: &v1::ListRequest) -> Result<Page, Error> {
     let name = |name: &[u8]| String::from_utf8(name.to_vec()).ok();
     Ok(Page(ListWindow {
@@ -127,10 +129,11 @@ fn lease_duration(lease_id: &str, seconds: i64) -> Option<prost_types::Duration>
     (!lease_id.is_empty()).then_some(prost_types::Duration { seconds, nanos: 0 })
 }
 
-/// Answers the call of this method if it is one of these; else gives the request back.
+/// Serves the call if it is a `SecretsService` call on a path with an HTTP route.
 ///
 /// # Errors
-/// The status for the client.
+/// The outer error returns a request that is not served here. The inner error is the status for the
+/// client.
 pub(super) async fn serve(
     services: &Arc<Services>,
     method: &str,
@@ -174,7 +177,8 @@ async fn serve_as<C: Generic>(
         let wrapped = super::tell_wrap_info(Response::new(Answer::wrapped(info)));
         match asked_to_wrap {
             true => wrapped,
-            // A rewrap. This caller has no reason to look at the metadata, and its old token is spent.
+            // This is a rewrap. The caller has no reason to check the metadata and its old token is
+            // spent, so the new token must be in the message.
             false => wrapped.map(|_| Answer::new(C::answer(found))),
         }
     }))

@@ -1,5 +1,5 @@
-//! The gRPC API. Unary methods share one piece of code: bytes go in and come out, and the table of
-//! operations says what they are. It decides nothing.
+//! The gRPC adapter. All unary methods share one handler, which decodes the request through the
+//! operations table.
 
 mod codec;
 mod entries;
@@ -39,13 +39,13 @@ use crate::{
     pipeline::{Answer, CallOptions},
 };
 
-/// Beside an empty message: where the answer waits.
+/// The metadata key that carries the `WrapInfo` of a wrapped response.
 const WRAP_INFO: &str = "tenure-wrap-info-bin";
 
-/// What else speaks gRPC: reflection in both versions that clients speak.
+/// Returns the routes for gRPC reflection, in both `v1` and `v1alpha`.
 ///
 /// # Errors
-/// The descriptor set can't be read.
+/// Fails if the descriptor set cannot be decoded.
 pub fn reflection() -> Result<Routes, tonic_reflection::server::Error> {
     let builder = || {
         tonic_reflection::server::Builder::configure()
@@ -65,12 +65,12 @@ pub fn reflection() -> Result<Routes, tonic_reflection::server::Error> {
         ))
 }
 
-/// The services of the contract, and behind them what else speaks gRPC.
+/// Serves Tenure's gRPC API, and falls back to the standard gRPC services.
 #[derive(Clone)]
 pub struct GrpcApi {
-    /// What they stand on.
+    /// The server components that execute calls.
     pub services: Arc<Services>,
-    /// What isn't ours: reflection, health.
+    /// The standard services: reflection and health.
     pub others: Routes,
 }
 
@@ -85,7 +85,7 @@ impl Service<Request<Body>> for GrpcApi {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let services = Arc::clone(&self.services);
-        // A message of a stream is no method.
+        // Check streams first, because their messages are also in the operations table.
         if let Some(serve) = streams::handler(request.uri().path()) {
             let opened = serve(services, request);
             return Box::pin(async move { Ok(opened.await.unwrap_or_else(Status::into_http)) });
@@ -107,7 +107,7 @@ impl Service<Request<Body>> for GrpcApi {
     }
 }
 
-/// One unary method.
+/// The handler of one unary call.
 struct Unary {
     services: Arc<Services>,
     path: String,
@@ -148,14 +148,14 @@ impl UnaryService<Bytes> for Unary {
             };
             let (metadata, extensions, body) = request.into_parts();
             let call =
-                read(body).map_err(|_| Error::invalid_argument("the message can't be decoded"))?;
+                read(body).map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
             let is_list = call.kind().is_list;
             let request = tonic::Request::from_parts(metadata, extensions, call);
             let mut answer = services
                 .pipeline
                 .call(request, CallOptions::default())
                 .await?;
-            // The length of what is compressed tells of what it holds: of a secret, too.
+            // The compressed length would leak information about secrets in the response.
             if !is_list {
                 answer.disable_compression();
             }
@@ -164,7 +164,7 @@ impl UnaryService<Bytes> for Unary {
     }
 }
 
-/// The path by which HTTP calls a method that changes a node without a token.
+/// Returns the HTTP path of an unauthenticated method that changes the node, for auditing.
 fn changes_node(method: &str) -> Option<&'static str> {
     match method {
         v1::InitRequest::METHOD => Some("sys/init"),
@@ -174,7 +174,7 @@ fn changes_node(method: &str) -> Option<&'static str> {
     }
 }
 
-/// Tells beside the message where a wrapped answer waits. The message is empty then.
+/// If the response is wrapped, moves its `WrapInfo` into the metadata and empties the message.
 fn tell_wrap_info(mut response: tonic::Response<Answer>) -> tonic::Response<Answer> {
     if let Some(info) = response.get_ref().wrap_info() {
         let mut info = MetadataValue::from_bytes(&info.encode_to_vec());

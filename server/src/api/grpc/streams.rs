@@ -1,4 +1,4 @@
-//! The methods of the contract that are streams. Each is opened through the pipeline.
+//! The streaming gRPC methods. Each stream is opened through the pipeline.
 
 use std::{sync::Arc, time::Duration};
 
@@ -72,7 +72,7 @@ async fn restore(services: Arc<Services>, request: Request<Body>) -> Opened {
     let idle = Duration::from_millis(RESTORE_IDLE_MS);
     let first = timeout(idle, parts.try_next()).await;
     let first = first.map_err(|_| Error::deadline(Applied::No))??;
-    // Who sends something else first learns so once it is known.
+    // If the options are not first, report that only after the caller has been authenticated.
     let (options, file): (_, File) = match first.and_then(|first| first.part) {
         Some(Part::Options(options)) => (options, Box::pin(parts.map(data))),
         _ => {
@@ -96,5 +96,5 @@ fn data(message: Result<v1::RestoreSnapshotRequest, Status>) -> Result<bytes::By
 }
 
 fn misplaced() -> Error {
-    Error::invalid_argument("options come first, once, and then the bytes of the snapshot")
+    Error::invalid_argument("a restore must send the options once, followed by the snapshot data")
 }

@@ -1,4 +1,4 @@
-//! `sys/audit`, `sys/audit-hash`, `sys/config/auditing`: AuditService as Vault's clients know it.
+//! HTTP routes of `AuditService`: `sys/audit`, `sys/audit-hash` and `sys/config/auditing`.
 
 use serde_json::{Map, Value, json};
 use tenure_proto::v1;
@@ -106,7 +106,7 @@ impl HttpCall for v1::ReadAuditedHeadersRequest {
 
     fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
         let headers = answer.headers.into_iter().map(|header| {
-            // As it was asked for.
+            // Echo the name in the spelling that the client used.
             let name = input.capture().map_or(header.name, str::to_owned);
             (name, json!({ "hmac": header.hmac }))
         });

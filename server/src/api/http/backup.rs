@@ -1,5 +1,6 @@
-//! `sys/storage/raft/snapshot`, streamed both ways, and `sys/expiration/resume`. A snapshot goes out
-//! packed, as Vault's clients want it; what comes in may be packed or not.
+//! HTTP routes for snapshots (`sys/storage/raft/snapshot`) and `sys/expiration/resume`. Snapshots
+//! are streamed in both directions. Downloads are gzipped tar archives, as Vault's clients expect,
+//! and uploads may be archived or raw.
 
 use std::sync::Arc;
 
@@ -27,10 +28,10 @@ use crate::{
 const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
 const FORCE: &str = "/v1/sys/storage/raft/snapshot-force";
 
-/// What serves a route whose bodies are files.
+/// The handler of a route that streams its request or response body.
 pub type Streamed = fn(Arc<Services>, Caller, Body) -> Replying;
 
-/// The routes whose bodies are files.
+/// The routes that stream their bodies.
 pub const STREAMED: [(Route, Streamed); 3] = [
     (read(SNAPSHOT), |services, caller, _| {
         Box::pin(save(services, caller))
@@ -65,7 +66,7 @@ async fn restore(
     services.pipeline.admit(&request, &options)?;
     let context = Context::of(&request, caller.options(ListWindow::default()))?;
     let frames = BodyStream::new(body.map_err(|error| match error.details() {
-        [] => Error::invalid_argument("the snapshot could not be read").into(),
+        [] => Error::invalid_argument("failed to read the snapshot from the request body").into(),
         _ => error,
     }));
     let data = frames.filter_map(|frame| async move {
@@ -80,7 +81,7 @@ async fn restore(
 }
 
 impl HttpCall for v1::ResumeExpirationRequest {
-    /// Ours alone.
+    /// Vault has no such route.
     const ROUTES: &'static [Route] = &[write("/v1/sys/expiration/resume")];
 
     fn from_http(_input: &mut Input) -> Result<Self, Error> {

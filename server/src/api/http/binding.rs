@@ -1,4 +1,4 @@
-//! How calls are spoken over HTTP: which requests they are, how those are read, and how answers are written.
+//! Binds calls to HTTP: their routes, request parsing and response formatting.
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
@@ -20,47 +20,47 @@ use crate::{
     pipeline::{Answer, AnyCall, Call, UnauthenticatedEndpoint},
 };
 
-/// How a call is spoken over HTTP.
+/// The HTTP form of a call.
 pub trait HttpCall: Call {
-    /// The operations that are this call.
+    /// The routes that map to this call.
     const ROUTES: &'static [Route];
-    /// Whether it takes the body as it is, and not field by field.
+    /// Whether the call takes the raw body instead of parsed fields.
     const TAKES_BYTES: bool = false;
     /// The fields and query parameters that Vault or OpenBao accept here and that are not implemented.
     const UNSUPPORTED: &'static [Unsupported] = &[];
 
-    /// Makes the call of a request. Only reads: what it means, and whether it may be, is decided
-    /// in the pipeline.
+    /// Parses the call from a request. The pipeline validates and authorizes it later.
     ///
     /// # Errors
-    /// A field that can't be read; the caller learns it once it is known.
+    /// Fails if a field is malformed. The error is reported after the caller has been
+    /// authenticated.
     fn from_http(input: &mut Input) -> Result<Self, Error>;
 
-    /// Makes the reply of an answer.
+    /// Converts the call's response to an HTTP reply. The default is 204.
     fn to_reply(_answer: Self::Answer, _input: &Input) -> Reply {
         Reply::done()
     }
 }
 
-/// A reply to come.
+/// A future that resolves to a reply.
 pub type Replying = Pin<Box<dyn Future<Output = Result<Reply, Status>> + Send>>;
-/// What serves a route.
+/// The handler of a route.
 #[derive(Clone, Copy)]
 pub enum Handler {
-    /// A call of the pipeline.
+    /// A pipeline call.
     Call(HttpBinding),
-    /// What needs no token.
+    /// An endpoint that needs no token.
     Open(fn(Arc<Services>, Caller, Input) -> Replying),
-    /// What reads or answers with a file.
+    /// An endpoint that streams a file.
     Streamed(backup::Streamed),
 }
 
-/// A call as it is spoken over HTTP, whatever its message.
+/// The type-erased form of an [`HttpCall`].
 #[derive(Clone, Copy)]
 pub struct HttpBinding {
-    /// The path of its method.
+    /// The gRPC method path.
     pub method: &'static str,
-    /// Without a token it may be made where its listener says so.
+    /// The listener setting, if any, that allows this call without a token.
     pub unauthenticated: Option<UnauthenticatedEndpoint>,
     /// See [`HttpCall::TAKES_BYTES`].
     pub takes_bytes: bool,
@@ -93,9 +93,9 @@ impl HttpBinding {
     }
 }
 
-/// A unary method of the contract, as far as it is offered over HTTP.
+/// A unary method of the public API, which may have HTTP routes.
 trait Unary {
-    /// Its routes.
+    /// Returns the method's routes.
     fn entries() -> Vec<Entry>;
 }
 
@@ -110,8 +110,8 @@ impl<C: HttpCall> Unary for C {
     }
 }
 
-/// What has no routes by its message: `sys::OPEN` has those of what a sealed node answers, and a login is a write on a
-/// path of its mount.
+/// Marks requests that have no `HttpCall` routes. `sys::UNAUTHENTICATED_ROUTES` has those that a
+/// sealed node serves, and a login is a write to a path in its mount.
 macro_rules! served_elsewhere {
     ($($request:ident),*) => {$(
         impl Unary for v1::$request {
@@ -136,7 +136,7 @@ macro_rules! entries_of {
     };
 }
 
-/// All routes, also of what needs no token, and of files.
+/// Returns all routes, including the unauthenticated and the streamed ones.
 pub fn routes() -> Vec<Entry> {
     let calls = tenure_proto::unary_requests!(entries_of);
     let open = sys::OPEN.map(|(route, handler)| (route, Handler::Open(handler)));

@@ -1,5 +1,6 @@
-//! What an HTTP request carries: captures, query and body fields, with the lenience of Vault and OpenBao
-//! about types. Each field is taken once; what nobody took is told in a warning.
+//! The inputs of an HTTP request: path captures, query parameters and body fields. Types are
+//! coerced as leniently as in Vault and OpenBao. Each field is consumed once, and unused fields
+//! produce a warning.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,27 +18,27 @@ use crate::{
     pipeline::ListWindow,
 };
 
-/// A request, ready to become a call. It has no `Debug`: it may hold secrets.
+/// A decoded request, from which a call is parsed. It may hold secrets, so it has no `Debug`.
 pub struct Input {
-    /// The pattern of its route.
+    /// The pattern of the matched route.
     pub pattern: &'static str,
-    /// What the pattern captured.
+    /// The path segments that the pattern captured.
     pub captures: Vec<String>,
-    /// The query.
+    /// The query parameters.
     pub query: Pairs,
     /// The fields of the body.
     pub fields: Fields,
-    /// The body itself, for calls that take it as it is ([`super::HttpCall::TAKES_BYTES`]).
+    /// The raw body, for calls that set [`super::HttpCall::TAKES_BYTES`].
     pub bytes: Bytes,
-    /// What the headers say that the body is.
+    /// The `Content-Type` header.
     pub content_type: Option<HeaderValue>,
-    /// The token in its headers, for calls that mean it when they name none.
+    /// The caller's token, for calls that default to it.
     pub own_token: Option<String>,
-    /// Whether the client asked not to wait for the end of it.
+    /// Whether the client asked not to wait for completion.
     pub is_async: bool,
-    /// What of a list is asked for.
+    /// The requested range of a list.
     pub window: ListWindow,
-    /// The id under which the request may be sent again: over HTTP it stands in a header. Empty: none.
+    /// The idempotency key from the request header, or empty if there is none.
     pub request_id: String,
 }
 
@@ -84,7 +85,7 @@ impl Input {
 #[derive(Default)]
 pub struct Pairs {
     pairs: Vec<Pair>,
-    /// Whether no parameter can be read.
+    /// If set, lookups find no parameters.
     is_disabled: bool,
 }
 
@@ -98,18 +99,18 @@ struct Pair {
 pub const OPERATION_PARAMETERS: [&str; 3] = ["list", "scan", "help"];
 
 impl Pairs {
-    /// Reads a query.
+    /// Parses a query string.
     ///
     /// # Errors
-    /// Too long, too many, or broken.
+    /// Fails if the query is malformed, too long or has too many parameters.
     pub fn of_query(query: &str) -> Result<Self, Error> {
         if query.len() > HTTP_QUERY_BYTES_MAX {
-            let message = format!("the query has more than {HTTP_QUERY_BYTES_MAX} bytes");
+            let message = format!("the query string exceeds {HTTP_QUERY_BYTES_MAX} bytes");
             return Err(Error::invalid_argument(message));
         }
-        let pairs = Self::parse(query, "the query is not valid")?;
+        let pairs = Self::parse(query, "invalid query string")?;
         if pairs.len() > HTTP_QUERY_PAIRS_MAX {
-            let message = format!("the query has more than {HTTP_QUERY_PAIRS_MAX} parameters");
+            let message = format!("the query string has more than {HTTP_QUERY_PAIRS_MAX} parameters");
             return Err(Error::invalid_argument(message));
         }
         let pairs = pairs.into_iter().map(|(name, value)| Pair {
@@ -144,7 +145,7 @@ impl Pairs {
             .ok_or_else(|| Error::invalid_argument(otherwise))
     }
 
-    /// The first value of a parameter.
+    /// Returns the first value of a parameter, and marks it as read.
     pub fn get(&self, name: &str) -> Option<&str> {
         let mut pairs = self.pairs.iter().filter(|_| !self.is_disabled);
         let found = pairs.find(|pair| pair.name == name)?;
@@ -168,16 +169,16 @@ impl Pairs {
             .collect()
     }
 
-    /// The window of a list that `after` and `limit` ask for. A limit of 0 or less is none, as with the
-    /// peers, and so is `max`: as much as there may be.
+    /// Returns the list range that `after` and `limit` request. As in Vault and OpenBao, a limit of
+    /// `max`, or of 0 or less, means no limit.
     ///
     /// # Errors
-    /// The limit is no whole number.
+    /// Fails if the limit is not an integer.
     pub fn window(&self) -> Result<ListWindow, Error> {
         let given = |name| self.get(name).filter(|text| !text.is_empty());
         let limit = given("limit").filter(|text| *text != "max");
         let limit = limit.map(str::parse::<i64>).transpose();
-        let limit = limit.map_err(|_| Error::invalid_argument("limit: not a number"))?;
+        let limit = limit.map_err(|_| Error::invalid_argument("limit: must be an integer"))?;
         let limit = limit.and_then(|limit| usize::try_from(limit).ok());
         Ok(ListWindow {
             after: given("after").map(str::to_owned),
@@ -185,30 +186,30 @@ impl Pairs {
         })
     }
 
-    /// Whether a parameter says yes.
+    /// Returns whether a boolean parameter is present and true.
     pub fn is_true(&self, name: &str) -> bool {
         self.get(name)
             .is_some_and(|value| truth(value) == Some(true))
     }
 }
 
-/// Reads a body to its end. The edge bounds its size and its time.
+/// Reads a whole body. The listener limits its size and duration.
 ///
 /// # Errors
-/// What the edge refused, or INVALID_ARGUMENT if it broke off.
+/// Returns the listener's error, or `INVALID_ARGUMENT` if the body was interrupted.
 pub async fn read(body: Body) -> Result<Bytes, Status> {
     match body.collect().await {
         Ok(whole) => Ok(whole.to_bytes()),
         Err(status) if !status.details().is_empty() => Err(status),
-        Err(_) => Err(Error::invalid_argument("the body could not be read").into()),
+        Err(_) => Err(Error::invalid_argument("failed to read the request body").into()),
     }
 }
 
-/// A body as the JSON text of an object: the very bytes, unless it is a form. Nothing, and `null`,
-/// are no bytes at all. Whether it is one, who takes it finds out.
+/// Returns a body as JSON text, converting it only if it is a form. An empty body and `null` both
+/// become empty. The consumer checks that the text is a JSON object.
 ///
 /// # Errors
-/// A form that is broken or beyond a bound.
+/// Fails if a form is malformed or exceeds a limit.
 pub fn json_text(kind: Option<&HeaderValue>, bytes: &Bytes) -> Result<Bytes, Error> {
     let trimmed = bytes.trim_ascii();
     Ok(match is_form(kind, trimmed) {
@@ -218,7 +219,8 @@ pub fn json_text(kind: Option<&HeaderValue>, bytes: &Bytes) -> Result<Bytes, Err
     })
 }
 
-/// Whether a body is a form: `curl -d` says so of everything.
+/// Returns whether a body is a form. The content type is not enough, because `curl -d` labels JSON
+/// as a form too.
 fn is_form(kind: Option<&HeaderValue>, bytes: &[u8]) -> bool {
     let says_so = kind.is_some_and(|kind| {
         let kind = kind.as_bytes();
@@ -227,10 +229,11 @@ fn is_form(kind: Option<&HeaderValue>, bytes: &[u8]) -> bool {
     says_so && !matches!(bytes.first(), None | Some(b'{' | b'['))
 }
 
-/// The fields of a body of this content type: JSON, or a form if it says so and doesn't look like JSON.
+/// Parses a body as a form if it is declared as one and does not look like JSON, and otherwise as
+/// JSON.
 ///
 /// # Errors
-/// Broken, beyond a bound, or no object.
+/// Fails if the body is malformed, exceeds a limit or is not an object.
 pub fn fields(kind: Option<&HeaderValue>, bytes: &[u8]) -> Result<Fields, Error> {
     let bytes = bytes.trim_ascii();
     match is_form(kind, bytes) {
@@ -240,7 +243,7 @@ pub fn fields(kind: Option<&HeaderValue>, bytes: &[u8]) -> Result<Fields, Error>
 }
 
 fn form(bytes: &[u8]) -> Result<Fields, Error> {
-    let broken = "the form is not valid";
+    let broken = "invalid form data";
     let text = std::str::from_utf8(bytes).map_err(|_| Error::invalid_argument(broken))?;
     Ok(Fields::of_pairs(Pairs::parse(text, broken)?)?)
 }

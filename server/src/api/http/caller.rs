@@ -1,4 +1,4 @@
-//! Who sent a request over HTTP, and how the pipeline takes a call from there.
+//! Converts an HTTP client's headers and connection details into pipeline requests.
 
 use tonic::{Extensions, metadata::MetadataMap};
 
@@ -12,28 +12,28 @@ use crate::{
     },
 };
 
-/// Who sent a request: its headers, and what the edge knows of its connection.
+/// The sender of an HTTP request.
 #[derive(Clone)]
 pub struct Caller {
-    /// Its headers.
+    /// The request headers.
     pub metadata: MetadataMap,
-    /// What the edge knows of its connection.
+    /// The connection details from the listener.
     pub extensions: Extensions,
-    /// The path of its request, under `/v1/`.
+    /// The request path below `/v1/`.
     pub path: String,
-    /// Its fields as they were sent, where the call isn't made of them as they are.
+    /// The fields as the client sent them. `None` if the call takes the raw body.
     pub raw_parameters: Option<RawParameters>,
 }
 
 impl Caller {
-    /// Whether a call of this kind needs no token on this listener.
+    /// Returns whether this listener allows such a call without a token.
     pub fn allows_unauthenticated(&self, unauthenticated: Option<UnauthenticatedEndpoint>) -> bool {
         let context = Context::of(&self.request(()), CallOptions::default());
         context.is_ok_and(|context| context.allows_unauthenticated(unauthenticated))
     }
 
-    /// How its calls are served: over HTTP the pages of a list are one answer, or a window of it. Generic
-    /// calls bring the page along that they ask for.
+    /// Returns the call options. An HTTP list returns all pages, or a window of them, in one
+    /// response. A generic gRPC call supplies its own page.
     pub fn options(&self, window: ListWindow) -> CallOptions {
         let page = self.extensions.get::<generic::Page>();
         let here = self.metadata.get("x-vault-no-request-forwarding");
@@ -46,7 +46,7 @@ impl Caller {
         }
     }
 
-    /// The call as the pipeline takes it: with what was sent, which rules on parameters judge, too.
+    /// Wraps a call as a pipeline request, including the raw fields for parameter constraints.
     pub fn request<C>(&self, call: C) -> tonic::Request<C> {
         let mut extensions = self.extensions.clone();
         if let Some(raw_parameters) = &self.raw_parameters {
@@ -58,8 +58,8 @@ impl Caller {
         tonic::Request::from_parts(self.metadata.clone(), extensions, call)
     }
 
-    /// A refused request as the pipeline takes it. It is no call: no rule judges what was sent, and no
-    /// standby has to pass it on.
+    /// Wraps a rejected request as a pipeline request. The raw fields are dropped, because no
+    /// constraint checks them and a standby need not forward them.
     pub fn refused(&self, call: Refused) -> tonic::Request<Box<dyn AnyCall>> {
         let caller = Self {
             raw_parameters: None,
@@ -69,7 +69,7 @@ impl Caller {
         caller.request(Box::new(Refused { path, ..call }))
     }
 
-    /// The token that the headers show, as the pipeline reads it.
+    /// Returns the token in the headers, parsed as the pipeline does.
     pub fn own_token(&self) -> Option<String> {
         let context = Context::of(&self.request(()), CallOptions::default()).ok()?;
         Some(context.token().ok()?.expose().to_owned())

@@ -1,5 +1,5 @@
-//! `sys/ha-status`, `sys/version-history`, `sys/step-down`, `sys/seal` and `sys/storage/raft/…`: what
-//! concerns nodes and needs a token.
+//! HTTP routes for authenticated node and cluster operations: `sys/ha-status`,
+//! `sys/version-history`, `sys/step-down`, `sys/seal` and `sys/storage/raft/…`.
 
 use serde_json::{Map, Value, json};
 use tenure_backends::unsupported::Unsupported;
@@ -21,9 +21,10 @@ const CONFIGURATION: &str = "/v1/sys/storage/raft/configuration";
 const AUTOPILOT: &str = "/v1/sys/storage/raft/autopilot/state";
 const AUTOPILOT_CONFIGURATION: &str = "/v1/sys/storage/raft/autopilot/configuration";
 
-/// What is said beside an answer that no quorum stands behind.
+/// The warning on a response that no quorum has confirmed.
 const WITHOUT_QUORUM: &str =
-    "there is no quorum: this is what this node knew last, and the token was judged by that";
+    "there is no quorum: this response and the token's authorization are based on this \
+     node's last known state";
 
 impl HttpCall for v1::GetClusterStatusRequest {
     const ROUTES: &'static [Route] = &[
@@ -89,7 +90,8 @@ fn ha_status(answer: v1::GetClusterStatusResponse) -> Reply {
     Reply::data_and_fields(Map::from_iter([("nodes".to_owned(), nodes)]))
 }
 
-/// The members in the words of Vault's autopilot: one that answered lately and is open is healthy.
+/// Returns the members in the format of Vault's autopilot state. A member is healthy if it
+/// responded recently and is unsealed.
 fn health(answer: &v1::GetClusterStatusResponse) -> Value {
     let is_voter = |member: &v1::Member| member.role == i32::from(v1::MemberRole::Voter);
     let is_healthy = |member: &v1::Member| member.state.as_ref().is_some_and(|one| !one.sealed);
@@ -136,7 +138,7 @@ fn health(answer: &v1::GetClusterStatusResponse) -> Value {
     })
 }
 
-/// How members are watched. Nothing of it can be set: learners vote once they have caught up, and
+/// Returns the fixed autopilot configuration. Learners become voters once they have caught up, and
 /// dead members stay until an operator removes them.
 fn watch() -> Value {
     json!({
@@ -149,7 +151,7 @@ fn watch() -> Value {
     })
 }
 
-/// Vault and OpenBao write addresses of nodes as URLs. Between nodes there is always TLS.
+/// Formats a peer address as a URL, as Vault and OpenBao do. Peer connections always use TLS.
 pub fn url(peer_address: &str) -> String {
     match peer_address {
         "" => String::new(),
@@ -172,7 +174,7 @@ impl HttpCall for v1::ListVersionsRequest {
             let shown = json!({
                 "previous_version": names.last(),
                 "timestamp_installed": time(run.first_active.as_ref()),
-                // No build names its date.
+                // Builds do not record their date.
                 "build_date": "",
             });
             runs.insert(run.version.clone(), shown);
@@ -183,7 +185,7 @@ impl HttpCall for v1::ListVersionsRequest {
 }
 
 impl HttpCall for v1::CreateJoinTokenRequest {
-    /// Ours alone.
+    /// Vault has no such route.
     const ROUTES: &'static [Route] = &[write("/v1/sys/storage/raft/join-token")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -206,7 +208,7 @@ impl HttpCall for v1::RemovePeerRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let name = input.fields.text("server_id")?;
         if name.is_empty() {
-            return Err(Error::invalid_argument("server_id: missing"));
+            return Err(Error::invalid_argument("server_id: is required"));
         }
         let peer = Some(v1::remove_peer_request::Peer::Name(name));
         Ok(Self { peer })

@@ -1,4 +1,4 @@
-//! What goes back to an HTTP client: the envelope of Vault, bare JSON, or nothing. Decides nothing.
+//! HTTP response bodies: Vault's response envelope, bare JSON, plain text, a file, or nothing.
 
 use std::collections::BTreeMap;
 
@@ -13,44 +13,44 @@ use zeroize::Zeroizing;
 use super::{seconds, time};
 use crate::pipeline::{ListWindow, wrap::RenderedResponse};
 
-/// Kinds of bodies.
+/// Content types.
 const JSON: &str = "application/json";
 const FILE: &str = "application/octet-stream";
 
-/// By this a refusal says whether the call may have been carried out: "no" or "maybe".
+/// The header that states whether a failed call may have been applied: "no" or "maybe".
 const APPLIED_HEADER: &str = "x-tenure-applied";
 
-/// An answer, before it is bytes.
+/// An HTTP response before serialization.
 pub struct Reply {
     status: StatusCode,
     code: Code,
     content: Content,
-    /// What it tells of a rate limit, and of what was done.
+    /// Rate limit headers and [`APPLIED_HEADER`].
     headers: Vec<(&'static str, HeaderValue)>,
     location: Option<HeaderValue>,
 }
 
-/// Headers of an answer of the pipeline that HTTP shows, too.
+/// The pipeline's response metadata that is copied to HTTP headers.
 const RATE_LIMIT_HEADERS: [&str; 3] = ["x-ratelimit-limit", "x-ratelimit-remaining", "retry-after"];
 
 pub(super) enum Content {
     /// No body at all.
     Nothing,
-    /// The envelope.
+    /// Vault's response envelope.
     Enveloped(Box<Envelope>),
-    /// JSON of its own shape.
+    /// JSON without an envelope.
     Bare(Value),
-    /// A file, as it comes.
+    /// A streamed file.
     File(Body),
-    /// What isn't JSON, with its media type.
+    /// Text that is not JSON, with its media type.
     Plain(String, &'static str),
 }
 
-/// What an envelope holds.
+/// The `data` field of an envelope.
 enum Data {
-    /// Ours.
+    /// A value built by the server.
     Value(Value),
-    /// JSON text that goes out as it is: no digit of its numbers is lost.
+    /// JSON text that is sent unchanged, so that large numbers keep their precision.
     Text(Zeroizing<Vec<u8>>),
 }
 
@@ -60,7 +60,7 @@ impl Default for Data {
     }
 }
 
-/// Id, whether it can be renewed, and seconds that it has.
+/// A lease's ID, whether it is renewable, and its TTL in seconds.
 type Lease = (String, bool, i64);
 
 #[derive(Default)]
@@ -69,10 +69,11 @@ pub(super) struct Envelope {
     data: Data,
     beside: Map<String, Value>,
     auth: Value,
-    /// Where the answer waits, which isn't here then.
+    /// Set if the response is wrapped, in which case the other fields are empty.
     pub(super) wrap_info: Option<v1::WrapInfo>,
     warnings: Vec<String>,
-    /// Whether a list goes on behind these names. HTTP has no word for it: its clients ask again.
+    /// Whether a list has more names. Only generic gRPC calls report this; HTTP clients request the
+    /// next page.
     pub(super) goes_on: bool,
 }
 
@@ -87,7 +88,7 @@ impl Reply {
         }
     }
 
-    /// 204: done, and nothing to say.
+    /// Creates a 204 response.
     pub fn done() -> Self {
         Self {
             status: StatusCode::NO_CONTENT,
@@ -98,7 +99,7 @@ impl Reply {
         }
     }
 
-    /// 200 with `data`.
+    /// Creates a 200 response with `data`.
     pub fn data(data: Value) -> Self {
         Self::enveloped(Envelope {
             data: Data::Value(data),
@@ -106,8 +107,8 @@ impl Reply {
         })
     }
 
-    /// 200 with `data` that is JSON text already, empty for none, and the seconds after which to
-    /// read it again.
+    /// Creates a 200 response from JSON text, which is empty if there is no data. `seconds` is the
+    /// `lease_duration`.
     pub fn text(data: Vec<u8>, seconds: i64, warnings: Vec<String>) -> Self {
         let data = match data.is_empty() {
             true => Data::default(),
@@ -121,7 +122,7 @@ impl Reply {
         })
     }
 
-    /// The same with the lease that it is on; an empty id: none.
+    /// Sets the lease ID, which is empty if there is no lease, and whether it is renewable.
     pub fn on_lease(mut self, id: String, renewable: bool) -> Self {
         if let Content::Enveloped(envelope) = &mut self.content
             && let Some(lease) = &mut envelope.lease
@@ -131,7 +132,7 @@ impl Reply {
         self
     }
 
-    /// The same as a 404: what is known of something that isn't there.
+    /// Changes the status to 404 and keeps the body, such as the metadata of a deleted secret.
     pub fn not_found(self) -> Self {
         Self {
             status: StatusCode::NOT_FOUND,
@@ -140,12 +141,12 @@ impl Reply {
         }
     }
 
-    /// The same with this status: some of what was asked for is refused, and the answer tells of it.
+    /// Overrides the status, for a batch in which some items failed.
     pub fn in_part(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
 
-    /// 307: ask there.
+    /// Creates a 307 redirect.
     pub fn elsewhere(location: HeaderValue) -> Self {
         Self {
             location: Some(location),
@@ -153,8 +154,8 @@ impl Reply {
         }
     }
 
-    /// 200 with fields that some `sys` paths show both in `data` and beside it. None of them can
-    /// take the place of the envelope's own.
+    /// Creates a 200 response with fields both in `data` and at the top level, as some `sys` paths
+    /// have. The envelope's own fields take precedence.
     pub fn data_and_fields(fields: Map<String, Value>) -> Self {
         Self::enveloped(Envelope {
             beside: fields.clone(),
@@ -163,7 +164,7 @@ impl Reply {
         })
     }
 
-    /// 200 with `auth`.
+    /// Creates a 200 response with `auth`.
     pub fn auth(auth: Value, warnings: Vec<String>) -> Self {
         Self::enveloped(Envelope {
             auth,
@@ -172,7 +173,7 @@ impl Reply {
         })
     }
 
-    /// 200 with `wrap_info`: the answer waits behind a token.
+    /// Creates a 200 response with `wrap_info`.
     pub fn wrapped(info: v1::WrapInfo) -> Self {
         Self::enveloped(Envelope {
             wrap_info: Some(info),
@@ -180,7 +181,8 @@ impl Reply {
         })
     }
 
-    /// The answer as it waits for who unwraps it; `None`: it says nothing, or is a refusal, or waits already.
+    /// Renders the response for wrapping. Returns `None` if it is empty, an error, a file or
+    /// already wrapped.
     pub fn into_rendered(self) -> Option<RenderedResponse> {
         let is_refusal = !self.status.is_success();
         let (json, accessor) = match self.content {
@@ -204,7 +206,7 @@ impl Reply {
         })
     }
 
-    /// The answer that waited as this text.
+    /// Restores a response from the JSON that [`Self::into_rendered`] produced.
     pub fn from_rendered(json: &[u8]) -> Self {
         let value = |raw: Box<RawValue>| serde_json::from_str(raw.get()).unwrap_or(Value::Null);
         let fields = serde_json::from_slice::<BTreeMap<String, Box<RawValue>>>(json);
@@ -241,7 +243,7 @@ impl Reply {
         })
     }
 
-    /// 200 about a lease: seconds that it has, and whether it can be renewed.
+    /// Creates a 200 response with a lease's ID, TTL and renewability.
     pub fn lease(id: String, seconds: i64, renewable: bool, warnings: Vec<String>) -> Self {
         Self::enveloped(Envelope {
             lease: Some((id, renewable, seconds)),
@@ -250,7 +252,7 @@ impl Reply {
         })
     }
 
-    /// 202 with warnings: it is being done, and this is to be known.
+    /// Creates a 202 response with warnings.
     pub fn started(warnings: Vec<String>) -> Self {
         Self {
             status: StatusCode::ACCEPTED,
@@ -261,7 +263,7 @@ impl Reply {
         }
     }
 
-    /// 204, or 200 with warnings if there are any.
+    /// Creates a 204 response, or a 200 response if there are warnings.
     pub fn done_with(warnings: Vec<String>) -> Self {
         if warnings.is_empty() {
             return Self::done();
@@ -272,8 +274,8 @@ impl Reply {
         })
     }
 
-    /// 200 with `data.keys`, the window of them that is asked for, sorted; 404 without a word when there
-    /// are none.
+    /// Creates a 200 response with the requested window of the sorted keys in `data.keys`. If there
+    /// are none, creates a 404 response without an error message.
     pub fn list(
         keys: impl IntoIterator<Item = String>,
         window: &ListWindow,
@@ -294,7 +296,7 @@ impl Reply {
         })
     }
 
-    /// JSON without an envelope.
+    /// Creates a JSON response without an envelope.
     pub fn bare(status: StatusCode, body: Value) -> Self {
         Self {
             status,
@@ -305,7 +307,7 @@ impl Reply {
         }
     }
 
-    /// A file.
+    /// Creates a 200 response that streams a file.
     pub fn file(body: Body) -> Self {
         Self {
             status: StatusCode::OK,
@@ -316,7 +318,7 @@ impl Reply {
         }
     }
 
-    /// 200 with a text of this media type.
+    /// Creates a 200 response with text of the given media type.
     pub fn plain(text: String, kind: &'static str) -> Self {
         Self {
             content: Content::Plain(text, kind),
@@ -324,7 +326,7 @@ impl Reply {
         }
     }
 
-    /// A refusal.
+    /// Creates an error response.
     pub fn error(status: StatusCode, code: Code, message: &str) -> Self {
         let body = match message {
             "" => json!({ "errors": [] }),
@@ -336,7 +338,7 @@ impl Reply {
         }
     }
 
-    /// Says more of a refusal, behind the words that clients look for.
+    /// Appends an explanation to an error, after the phrase that clients match.
     pub fn explain(&mut self, message: &str) {
         if let Content::Bare(body) = &mut self.content
             && let Some(Value::Array(errors)) = body.get_mut("errors")
@@ -367,14 +369,14 @@ impl Reply {
         self
     }
 
-    /// Notes that a list goes on behind these names.
+    /// Records that the list has more names.
     pub fn goes_on(&mut self) {
         if let Content::Enveloped(envelope) = &mut self.content {
             envelope.goes_on = true;
         }
     }
 
-    /// Shows what an answer of the pipeline tells of a rate limit.
+    /// Copies the rate limit headers from the pipeline's response metadata.
     pub fn add_rate_limits(&mut self, headers: &MetadataMap) {
         let told = RATE_LIMIT_HEADERS.iter().filter_map(|name| {
             let value = headers.get(*name)?.to_str().ok()?;
@@ -383,25 +385,26 @@ impl Reply {
         self.headers.extend(told);
     }
 
-    /// Whether something is there, and what is said of it.
+    /// Returns whether the status is anything but 404, and the content.
     pub(super) fn into_content(self) -> (bool, Content) {
         (self.status != StatusCode::NOT_FOUND, self.content)
     }
 
-    /// Says whether what was refused may have been carried out, for who could ask another node.
+    /// Reports whether a failed call may have been applied, so that clients know whether to retry
+    /// on another node.
     pub fn add_applied(&mut self, applied: &str) {
         let value = HeaderValue::from_str(applied).ok();
         self.headers
             .extend(value.map(|value| (APPLIED_HEADER, value)));
     }
 
-    /// Takes the body away, for HEAD.
+    /// Removes the body, for a HEAD request.
     pub fn without_body(mut self) -> Self {
         self.content = Content::Nothing;
         self
     }
 
-    /// The answer as it goes out. `id` names the request.
+    /// Serializes the reply. `id` becomes the envelope's `request_id`.
     pub fn into_response(self, id: Option<RequestId>) -> Response<Body> {
         let text = |mut text: Vec<u8>, kind| {
             if !text.ends_with(b"\n") {
@@ -442,7 +445,8 @@ impl Reply {
 }
 
 impl Envelope {
-    /// The data as JSON text (empty for none), the lease, the token, and the warnings.
+    /// Returns the data as JSON text (empty if there is none), the lease, the auth object and the
+    /// warnings.
     pub(super) fn into_parts(self) -> (Vec<u8>, Option<Lease>, Value, Vec<String>) {
         let data = match self.data {
             Data::Value(Value::Null) => Vec::new(),
@@ -471,7 +475,7 @@ impl Envelope {
         ]);
         fields.remove("data");
         let mut text = Value::from(fields).to_string().into_bytes();
-        // Its closing brace comes after the data, which may be text already.
+        // Remove the closing brace to append the data, which may already be serialized.
         text.pop();
         text.extend_from_slice(b",\"data\":");
         match &self.data {
@@ -483,7 +487,7 @@ impl Envelope {
     }
 }
 
-/// Where an answer waits.
+/// Returns the envelope's `wrap_info` object.
 fn wrap_info(info: &v1::WrapInfo) -> Value {
     let mut shown = json!({
         "token": info.token,

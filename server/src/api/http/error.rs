@@ -1,5 +1,5 @@
-//! The one place that turns a refusal of the pipeline or the edge into an HTTP status. Texts hold
-//! no secret; who is refused for want of a right is told one thing only.
+//! Maps pipeline and listener errors to HTTP responses. Messages contain no secrets, and all
+//! authorization failures start with the same message.
 
 use http::{Response, StatusCode};
 use tenure_edge::listen::APPLIED_KEY;
@@ -9,27 +9,27 @@ use tonic_types::StatusExt;
 use super::{envelope::Reply, error_messages::said};
 use crate::error::{AMONG_OWN, MOUNT};
 
-/// The status of a refusal. `pattern` is the route: Vault and OpenBao answer some refusals by where they
-/// were met.
+/// Returns the HTTP status of an error. It also depends on the route `pattern`, because Vault and
+/// OpenBao map some errors differently per endpoint.
 ///
-/// | refusal | HTTP |
+/// | Error | HTTP |
 /// |---|---|
-/// | no token, a made-up, an expired or a revoked one | 403, one text for all |
-/// | no right | 403, the same text, and what the right would be |
-/// | a token to look up that is unknown | 403 |
-/// | a lease to revoke that isn't there: it is as the caller wants it | 204 |
-/// | the same for who may revoke its own alone: it may be another's, and live | 403 |
-/// | any other token, accessor, lease or member that is unknown | 400 |
-/// | a mount that isn't there: to whom it is shown by any right in it, to its manager | 403, 400 |
-/// | a path under no mount, or that its engine doesn't have; nothing at it | 404 |
-/// | an option of a new token that the caller has no right to | 400 |
-/// | a mistake in the request, or not in this state | 400 |
-/// | an operation that the path doesn't offer | 405 |
+/// | missing, unknown, expired or revoked token | 403, with one message for all |
+/// | permission denied | 403, with the same message and the missing capability |
+/// | lookup of an unknown token | 403 |
+/// | revocation of an unknown lease | 204 |
+/// | the same without sudo, since the lease may be another token's | 403 |
+/// | any other unknown token, accessor, lease or member | 400 |
+/// | unknown mount | 403 under `sys/internal/ui/mounts`, else 400 |
+/// | path under no mount, unknown to its engine, or without data | 404 |
+/// | token option that the caller may not use | 400 |
+/// | invalid request or failed precondition | 400 |
+/// | unsupported operation on the path | 405 |
 /// | too large | 413 |
-/// | a PATCH of another content type | 415 |
-/// | sealed, not initialised, no active node, overloaded | 503 |
-/// | no audit device can be written to | 500 |
-/// | known and not offered: clients take 501 for "not initialised" | 400 |
+/// | PATCH with the wrong content type | 415 |
+/// | sealed, uninitialized, no active node, or overloaded | 503 |
+/// | no writable audit device | 500 |
+/// | unsupported feature (clients read 501 as uninitialized) | 400 |
 fn status_of(code: Code, reason: &str, pattern: &str) -> StatusCode {
     let creates = pattern.starts_with("/v1/auth/token/create");
     match (code, reason) {
@@ -71,13 +71,13 @@ fn status_of(code: Code, reason: &str, pattern: &str) -> StatusCode {
     }
 }
 
-/// Whether a refusal means that another node has to be asked.
+/// Returns whether the error requires a redirect to the active node.
 pub fn is_elsewhere(refusal: &Status) -> bool {
     let info = refusal.get_details_error_info();
     info.is_some_and(|info| info.reason == "NOT_PASSED_ON")
 }
 
-/// What the refused see: `{"errors": [...]}`.
+/// Converts an error to a reply with the body `{"errors": [...]}`.
 pub fn refused(refusal: &Status, pattern: &str) -> Reply {
     let info = refusal.get_details_error_info();
     let reason = info.as_ref().map_or("", |info| info.reason.as_str());
@@ -91,11 +91,11 @@ pub fn refused(refusal: &Status, pattern: &str) -> Reply {
     };
     let message = match status {
         StatusCode::NO_CONTENT => return Reply::done(),
-        // Who may look tokens up is told that there is none.
+        // A caller that may look up tokens may learn that one does not exist.
         StatusCode::FORBIDDEN if reason == "TOKEN_NOT_FOUND" => &said,
-        // Nobody learns whether a token was unknown, expired or revoked.
+        // Do not reveal whether a token was unknown, expired or revoked.
         StatusCode::FORBIDDEN => "permission denied",
-        // Nothing is there, and nothing more is said of it.
+        // A missing secret is a 404 without a message.
         _ if reason == "SECRET_NOT_FOUND" => "",
         _ if reason == "NOT_A_VERSIONED_PATH" => {
             return Reply::text(Vec::new(), 0, vec![said.into_owned()]).not_found();
@@ -103,12 +103,13 @@ pub fn refused(refusal: &Status, pattern: &str) -> Reply {
         _ => &said,
     };
     let mut reply = Reply::error(status, refusal.code(), message);
-    // Whose token is good may know what it has no right to; anybody else is told nothing more.
+    // Only an authenticated caller learns which permission it lacks.
     if status == StatusCode::FORBIDDEN && refusal.code() == Code::PermissionDenied {
         reply.explain(refusal.message());
     }
     reply.add_rate_limits(refusal.metadata());
-    // A 4xx has done nothing, unless it says so: a lease may have ended whose credential isn't gone yet.
+    // A 4xx means that nothing was applied, unless this header says otherwise. For example, a lease
+    // may be revoked while its credential still exists.
     if let Some(applied) = fact(APPLIED_KEY)
         && (status.is_server_error() || applied == "maybe")
     {
@@ -117,7 +118,7 @@ pub fn refused(refusal: &Status, pattern: &str) -> Reply {
     reply
 }
 
-/// The same as a response, for what was refused before its route was known.
+/// Returns the response for an error that occurred before routing.
 pub fn refusal_reply(refusal: &Status) -> Response<Body> {
     refused(refusal, "").into_response(None)
 }
@@ -241,7 +242,7 @@ mod tests {
             let reply = refused(&Status::from(error), pattern).into_response(None);
             assert_eq!(reply.status().as_u16(), wanted, "{said} at {pattern}");
         }
-        // What the gRPC library says without details is mapped, too.
+        // Statuses without details, as the gRPC library produces them, are also mapped.
         for code in 0..=16 {
             let reply = refusal_reply(&Status::new(Code::from_i32(code), "x"));
             assert!(reply.status().as_u16() >= 400, "{code}");

@@ -1,29 +1,29 @@
-//! The words by which clients tell refusals apart. Vault's API has no codes for them, so programs look
-//! for the text: Terraform's provider, Nomad, Ansible's modules, set-up scripts. These phrases are an
-//! interface. A text begins with its phrase; what we have to say beyond it comes behind a colon.
+//! The error phrases that Vault's clients match. Vault's API has no error codes, so Terraform's
+//! provider, Nomad, Ansible's modules and setup scripts match on the text, which makes these
+//! phrases part of the API. A message starts with its phrase, and any detail follows after a colon.
 
 use std::borrow::Cow;
 
-/// Stands for the mount that a refusal is about.
+/// The placeholder for the mount path in a phrase.
 const MOUNT: &str = "{mount}";
-/// The routes of auth methods.
+/// The route prefix of auth methods.
 const METHODS: &str = "/v1/sys/auth";
 
 /// What follows a phrase.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Then {
-    /// Nothing: it says all.
+    /// Nothing: the phrase is the whole message.
     End,
-    /// Our own message.
+    /// A colon and Tenure's own message.
     Ours,
 }
 use Then::{End, Ours};
 
-/// A reason, the routes where it counts (their beginning; empty: all), and the phrase. The first line
-/// that fits is taken.
+/// Rows of error reason, route prefix (empty for all routes), phrase and suffix. The first matching
+/// row applies.
 const WORDS: &[(&str, &str, &str, Then)] = &[
     ("NOT_AUDITED", "", "internal error", Ours),
-    // Renewals: Nomad gives a token up by these.
+    // Renewals. Nomad stops renewing a token when it sees these.
     ("NOT_RENEWABLE", "", "lease is not renewable", End),
     ("LEASE_NOT_RENEWABLE", "", "lease is not renewable", End),
     ("LEASE_OF_TOKEN", "", "lease is not renewable", Ours),
@@ -54,7 +54,7 @@ const WORDS: &[(&str, &str, &str, Then)] = &[
         End,
     ),
     ("LEASE_NOT_FOUND", "", "invalid lease", End),
-    // Terraform's provider takes a token for expired by "invalid accessor".
+    // Terraform's provider treats "invalid accessor" as an expired token.
     (
         "TOKEN_NOT_FOUND",
         "/v1/auth/token/lookup-accessor",
@@ -125,7 +125,8 @@ const WORDS: &[(&str, &str, &str, Then)] = &[
         "batch tokens cannot create more tokens",
         End,
     ),
-    // Mounts: set-up scripts go on by the first, Terraform's provider makes anew what is gone.
+    // Mounts. Setup scripts ignore "already in use", and Terraform's provider recreates a missing
+    // mount.
     (
         "MOUNT_PATH_IN_USE",
         "/v1/sys/remount",
@@ -188,7 +189,7 @@ const WORDS: &[(&str, &str, &str, Then)] = &[
     ("RATE_LIMITED", "", "rate limit quota exceeded", Ours),
     ("QUOTA_EXCEEDED", "", "lease count quota exceeded", Ours),
     ("NO_NAMESPACE", "", "namespace not found", Ours),
-    // Vault's command lines show the status of a sealed node by these words.
+    // Vault's CLIs recognize a sealed node by this phrase.
     ("SEALED", "", "Vault is sealed", End),
     ("NOT_INITIALIZED", "", "Vault is sealed", Ours),
     (
@@ -199,15 +200,15 @@ const WORDS: &[(&str, &str, &str, Then)] = &[
     ),
 ];
 
-/// The text of a refusal: with the words for its reason at this route, if there are any. `mount` is the
-/// path of the mount that it is about.
+/// Returns the HTTP message of an error, starting with Vault's phrase for the reason and route if
+/// there is one. `mount` is the path of the mount that the error concerns.
 pub fn said<'m>(reason: &str, pattern: &str, mount: &str, message: &'m str) -> Cow<'m, str> {
     let mut lines = WORDS.iter();
     let line = lines.find(|(of, at, ..)| *of == reason && pattern.starts_with(at));
     let Some((_, _, phrase, then)) = line else {
         return message.into();
     };
-    // A method is named without the folder that all methods lie in, as its path is.
+    // Routes under `sys/auth` name a mount without its `auth/` prefix.
     let mount = match pattern.starts_with(METHODS) {
         true => mount.strip_prefix("auth/").unwrap_or(mount),
         false => mount,
@@ -225,7 +226,7 @@ mod tests {
 
     use super::*;
 
-    /// Programs out there look for these, letter by letter: what is changed here breaks them.
+    /// Clients match these phrases exactly, so any change breaks them.
     #[test]
     fn the_phrases_are_those_of_vault() {
         let rows = [
@@ -317,7 +318,7 @@ mod tests {
             let hidden = WORDS[..at]
                 .iter()
                 .any(|(other, before, ..)| other == reason && place.starts_with(before));
-            assert!(!hidden, "{reason} at {place:?} comes too late");
+            assert!(!hidden, "{reason} at {place:?} is shadowed by an earlier row");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! `sys/generate-root/…`: root tokens that a quorum makes. `sys/generate-root-token/…`, which OpenBao's
-//! command line calls, is the same in the envelope.
+//! HTTP routes for root token generation: `sys/generate-root/…`. OpenBao's CLI calls
+//! `sys/generate-root-token/…`, which returns the same fields inside the envelope.
 
 use serde_json::{Value, json};
 use tenure_proto::v1;

@@ -1,5 +1,5 @@
-//! `sys/` and `auth/` for the generic calls of SecretsService: each is the request that it would be
-//! over HTTP, so that a path means one thing. Reads and answers; decides nothing.
+//! Serves `SecretsService` calls on `sys/` and `auth/` paths by converting each to the equivalent
+//! HTTP request, so that a path means the same over both protocols.
 
 use std::sync::Arc;
 
@@ -19,32 +19,32 @@ use super::{
 };
 use crate::{api::Services, error::Error, pipeline::ListWindow};
 
-/// The page that a List asks for. It comes along beside the request: it is no parameter that a policy
-/// could judge.
+/// The page that a `List` call requests. It travels in the request's extensions, so that policies
+/// do not treat it as a parameter.
 #[derive(Clone)]
 pub struct Page(pub ListWindow);
 
-/// What a path answers to a generic call.
+/// The response to a generic call.
 #[derive(Default)]
 pub struct Answer {
-    /// A JSON object; empty: nothing to say.
+    /// The data as a JSON object, or empty if there is none.
     pub data: Vec<u8>,
-    /// Names of a list.
+    /// The names in a list.
     pub keys: Vec<String>,
-    /// Whether others follow them.
+    /// Whether the list has more names.
     pub goes_on: bool,
-    /// Id, renewability and seconds of a lease.
+    /// The lease's ID, whether it is renewable, and its TTL in seconds.
     pub lease: Option<(String, bool, i64)>,
-    /// A token that was made or renewed.
+    /// The token that was issued or renewed.
     pub auth: Option<v1::Auth>,
-    /// Where the answer waits, if it is wrapped.
+    /// Set if the response is wrapped.
     pub wrap_info: Option<v1::WrapInfo>,
-    /// What the caller should know.
+    /// Warnings for the caller.
     pub warnings: Vec<String>,
 }
 
-/// Whether a call on this path is served here. What isn't is judged as a path of a mount: who has no
-/// right to it learns nothing else.
+/// Returns whether the path has an HTTP route for this operation. Any other path is treated as a
+/// mount path, so an unauthorized caller cannot tell the difference.
 pub fn serves(operation: Operation, path: &str) -> bool {
     let first = path.split('/').next();
     if !matches!(first, Some("sys" | "auth")) {
@@ -58,10 +58,10 @@ pub fn serves(operation: Operation, path: &str) -> bool {
     }
 }
 
-/// Serves a call of who sent this metadata.
+/// Serves a generic call with the caller's metadata and extensions.
 ///
 /// # Errors
-/// The refusal that the caller sees.
+/// Returns the status to send to the caller.
 pub async fn serve(
     services: &Arc<Services>,
     (metadata, extensions): (MetadataMap, Extensions),
@@ -71,9 +71,9 @@ pub async fn serve(
 ) -> Result<Answer, Status> {
     let (method, query, body) = match operation {
         Operation::Read => (Method::GET, query_of(&data)?, Vec::new()),
-        // Nothing there is listed with all its levels.
+        // No route here supports a recursive scan.
         Operation::List | Operation::Scan => {
-            let list = Method::from_bytes(b"LIST").map_err(|_| Error::internal("no such verb"))?;
+            let list = Method::from_bytes(b"LIST").map_err(|_| Error::internal("failed to construct the LIST method"))?;
             (list, String::new(), Vec::new())
         }
         Operation::Delete => (Method::DELETE, String::new(), Vec::new()),
@@ -87,7 +87,7 @@ pub async fn serve(
     let whole = http_body_util::Full::new(Bytes::from(body));
     let mut request = request
         .body(Body::new(whole))
-        .map_err(|_| Error::invalid_argument("path: it can't be asked for"))?;
+        .map_err(|_| Error::invalid_argument("path: not a valid URL path"))?;
     *request.headers_mut() = metadata.into_headers();
     let headers = request.headers_mut();
     headers.remove(CONTENT_LENGTH);
@@ -95,18 +95,18 @@ pub async fn serve(
     *request.extensions_mut() = extensions;
     let reply = dispatch(Arc::clone(services), request).await?;
     match answer_of(reply) {
-        // What followed the page before has been deleted since.
+        // The remaining names were deleted after the previous page was read.
         Err(error) if is_behind_a_name && error.code == Code::NotFound => Ok(Answer::default()),
         answer => Ok(answer?),
     }
 }
 
-/// The parameters of a read as a query.
+/// Converts the JSON parameters of a read to a query string.
 fn query_of(data: &[u8]) -> Result<String, Error> {
     if data.trim_ascii().is_empty() {
         return Ok(String::new());
     }
-    let wrong = || Error::invalid_argument("data: parameters are an object of strings");
+    let wrong = || Error::invalid_argument("data: read parameters must be a JSON object of strings");
     let Ok(Value::Object(fields)) = serde_json::from_slice(data) else {
         return Err(wrong());
     };
@@ -123,7 +123,7 @@ fn query_of(data: &[u8]) -> Result<String, Error> {
     Ok(query)
 }
 
-/// A text as a part of an address, with these characters as they are.
+/// Percent-encodes `text`, except for unreserved characters and those in `plain`.
 fn encoded(text: &str, plain: &[u8]) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -139,7 +139,7 @@ fn encoded(text: &str, plain: &[u8]) -> String {
 }
 
 fn answer_of(reply: Reply) -> Result<Answer, Error> {
-    let not_there = || Error::new(Code::NotFound, "NOT_FOUND", "there is nothing at this path");
+    let not_there = || Error::new(Code::NotFound, "NOT_FOUND", "no value found at this path");
     let (is_found, content) = reply.into_content();
     let mut answer = match content {
         Content::Nothing => Answer::default(),
@@ -182,7 +182,7 @@ fn answer_of(reply: Reply) -> Result<Answer, Error> {
     Ok(answer)
 }
 
-/// The token of an envelope; `None` if it has none.
+/// Parses an envelope's `auth` object, if there is one.
 fn auth_of(auth: &Value) -> Option<v1::Auth> {
     let text = |name: &str| auth[name].as_str().unwrap_or_default().to_owned();
     let texts = |value: &Value| {

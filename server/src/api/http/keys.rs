@@ -1,6 +1,5 @@
-//! `sys/rotate/root/…`, `sys/rotate/recovery/…` and `sys/rekey…`: the rekey as the clients of Vault and of
-//! OpenBao know it. The older names answer bare; `sys/rotate/…`, which OpenBao's command line calls, in
-//! the envelope.
+//! HTTP routes for rekeying. The older `sys/rekey…` paths return bare JSON. `sys/rotate/root/…` and
+//! `sys/rotate/recovery/…`, which OpenBao's CLI calls, use the envelope.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::StatusCode;
@@ -17,11 +16,11 @@ use super::{
 };
 use crate::error::Error;
 
-/// How an armored PGP key begins.
+/// The start of an ASCII-armored PGP key.
 const ARMOR: &str = "-----BEGIN ";
 
-/// Where an action on new shares is found: for those of the root key and of the recovery key, by
-/// the names of today and the older ones.
+/// Returns the routes of a rekey action, for the root and the recovery key, under the current and
+/// the older paths.
 macro_rules! shares {
     ($verb:ident, $action:literal) => {
         [
@@ -33,7 +32,7 @@ macro_rules! shares {
     };
 }
 
-/// Which shares a path is about.
+/// Returns the rekey target that the route selects.
 fn target(input: &Input) -> i32 {
     if input.pattern.contains("recovery") {
         RekeyTarget::Recovery.into()
@@ -42,7 +41,7 @@ fn target(input: &Input) -> i32 {
     }
 }
 
-/// An answer under the name by which it was asked for.
+/// Formats a response with or without the envelope, depending on the route.
 pub fn reply(fields: Value, input: &Input) -> Reply {
     let of_today = ["/v1/sys/rotate/", "/v1/sys/generate-root-token/"];
     match fields {
@@ -53,19 +52,20 @@ pub fn reply(fields: Value, input: &Input) -> Reply {
     }
 }
 
-/// A key share: hex or base64.
+/// Takes the `key` field, a key share in hex or base64.
 pub fn share(fields: &mut Fields) -> Result<Vec<u8>, Error> {
     let key = fields.handle("key")?;
     if key.is_empty() {
-        return Err(Error::invalid_argument("key: missing"));
+        return Err(Error::invalid_argument("key: is required"));
     }
     let share = hex::decode(&key).ok();
     share
         .or_else(|| base64(&key))
-        .ok_or_else(|| Error::invalid_argument("key: neither hex nor base64"))
+        .ok_or_else(|| Error::invalid_argument("key: must be hex or base64"))
 }
 
-/// OpenPGP public keys: in base64, several with commas between them, or armored.
+/// Takes a list of OpenPGP public keys. Each entry is an armored key, or comma-separated keys in
+/// base64.
 pub fn pgp_keys(fields: &mut Fields, name: &'static str) -> Result<Vec<Vec<u8>>, Error> {
     let given = fields.texts(name)?;
     let keys = given.iter().flat_map(|text| {
@@ -75,7 +75,7 @@ pub fn pgp_keys(fields: &mut Fields, name: &'static str) -> Result<Vec<Vec<u8>>,
     keys.map(|key| pgp_key_of(key, name)).collect()
 }
 
-/// One of them; empty if none is given.
+/// Takes one OpenPGP public key, which is empty if the field is absent.
 pub fn pgp_key(fields: &mut Fields, name: &'static str) -> Result<Vec<u8>, Error> {
     let key = fields.text(name)?;
     match key.is_empty() {
@@ -91,12 +91,12 @@ fn pgp_key_of(text: &str, name: &str) -> Result<Vec<u8>, Error> {
     }
     let key = base64(text).filter(|key| !key.is_empty());
     key.ok_or_else(|| {
-        let message = format!("{name}: a PGP key is given in base64, or armored");
+        let message = format!("{name}: a PGP key must be base64-encoded or ASCII-armored");
         Error::invalid_argument(message)
     })
 }
 
-/// The nonce of a request without a body, too.
+/// Takes the nonce from the body, or else from the query.
 pub fn nonce(input: &mut Input) -> Result<String, Error> {
     let nonce = input.fields.handle("nonce")?;
     Ok(match input.query.get("nonce") {
@@ -121,7 +121,7 @@ fn rekey_fields(status: Option<v1::RekeyStatus>) -> Value {
     })
 }
 
-/// `null` where shares are shown in the open.
+/// Returns the PGP fingerprints, or `None` if the shares are not encrypted.
 fn fingerprints(status: &v1::RekeyStatus) -> Option<&[String]> {
     let fingerprints = status.pgp_fingerprints.as_slice();
     (!fingerprints.is_empty()).then_some(fingerprints)
@@ -151,7 +151,7 @@ impl HttpCall for v1::StartRekeyRequest {
             .count("stored_shares")?
             .is_some_and(|count| count > 1)
         {
-            let message = "stored_shares: a provider keeps one key, which has no shares";
+            let message = "stored_shares: must be 0 or 1, because the seal provider stores a single key";
             return Err(Error::invalid_argument(message));
         }
         Ok(Self {
@@ -292,7 +292,7 @@ impl HttpCall for v1::GetRekeyBackupRequest {
         })
     }
 
-    /// By fingerprint: somebody may hold several shares.
+    /// Groups the shares by fingerprint, because one person may hold several.
     fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
         let (mut hex, mut base64) = (Map::new(), Map::new());
         let add = |to: &mut Map<String, Value>, fingerprint: &str, text: String| {

@@ -1,4 +1,4 @@
-//! `sys/leases/…`: LeaseService as Vault's clients know it.
+//! HTTP routes of `LeaseService`: `sys/leases/…`.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
@@ -20,7 +20,7 @@ const FORCE: &str = "/v1/sys/leases/revoke-force/{prefix...}";
 const ALL: &str = "/v1/sys/leases";
 
 impl HttpCall for v1::GrantLeaseRequest {
-    /// Ours alone: a client puts a resource of its own on lease.
+    /// Vault has no such route: it lets a client lease a resource of its own.
     const ROUTES: &'static [Route] = &[write("/v1/sys/leases/grant/{path...}")];
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
@@ -114,7 +114,7 @@ impl HttpCall for v1::RevokeLeaseRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.is_async = input.fields.flag("sync")? == Some(false);
         let lease_id = input.capture_or_text("lease_id")?;
-        // No lease has such an id: it is as the caller wants it.
+        // A malformed ID matches no lease, so treat it as already revoked.
         if !lease_id.is_empty() && LeaseId::parse(&lease_id).is_err() {
             return Err(Error::new(
                 Code::NotFound,
@@ -141,7 +141,7 @@ impl HttpCall for v1::RevokePrefixRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         input.is_async = input.fields.flag("sync")? == Some(false);
-        // Clients send it along; it is in the path.
+        // Clients repeat the prefix in the body. The one in the path applies.
         input.fields.text("prefix")?;
         Ok(Self {
             prefix: input.capture().unwrap_or_default().to_owned(),
@@ -155,7 +155,7 @@ impl HttpCall for v1::RevokePrefixRequest {
     }
 }
 
-/// Who asked not to wait is told that it is under way.
+/// Returns 202 if the client asked not to wait, and otherwise 204.
 fn revoked(input: &Input) -> Reply {
     match input.is_async {
         true => Reply::started(Vec::new()),
@@ -177,9 +177,9 @@ impl HttpCall for v1::ListLeasesRequest {
         }
         let irrevocable = match (input.pattern, input.query.get("type")) {
             (ALL, Some("irrevocable")) => true,
-            // As with Vault and OpenBao, there is nothing else to see here.
+            // As in Vault and OpenBao, this route lists only irrevocable leases.
             (ALL, None | Some("")) => return Err(Error::new(Code::NotFound, "NO_ROUTE", "")),
-            (ALL, Some(_)) => return Err(Error::invalid_argument("type: unknown")),
+            (ALL, Some(_)) => return Err(Error::invalid_argument("type: must be irrevocable")),
             _ => false,
         };
         Ok(Self {
@@ -215,14 +215,14 @@ impl HttpCall for v1::CountLeasesRequest {
         let irrevocable = match input.query.get("type") {
             None | Some("") => false,
             Some("irrevocable") => true,
-            Some(_) => return Err(Error::invalid_argument("type: unknown")),
+            Some(_) => return Err(Error::invalid_argument("type: must be irrevocable")),
         };
         let by = match input.query.get("by") {
             None | Some("") => v1::CountLeasesBy::Unspecified,
             Some("token") => v1::CountLeasesBy::Token,
             Some("path") => v1::CountLeasesBy::Path,
             Some("role") => v1::CountLeasesBy::Role,
-            Some(_) => return Err(Error::invalid_argument("by: token, path or role")),
+            Some(_) => return Err(Error::invalid_argument("by: must be token, path or role")),
         };
         Ok(Self {
             prefix: input.query.get("prefix").unwrap_or_default().to_owned(),

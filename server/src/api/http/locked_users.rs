@@ -1,4 +1,4 @@
-//! `sys/locked-users`: who is locked at the auth methods, as Vault's clients know it.
+//! HTTP routes for listing and unlocking locked users: `sys/locked-users`.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -26,10 +26,10 @@ impl HttpCall for v1::ListLockedUsersRequest {
         })
     }
 
-    /// The methods with the most locked users come first.
+    /// Sorts the auth methods by their number of locked users, in descending order.
     fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
         let mut methods = BTreeMap::<String, Vec<String>>::new();
-        // Who asks for one method is told that nobody is locked there.
+        // Include a requested auth method even if it has no locked users.
         let asked = input.query.get(MOUNT_ACCESSOR);
         if let Some(asked) = asked.filter(|asked| !asked.is_empty()) {
             methods.insert(asked.to_owned(), Vec::new());

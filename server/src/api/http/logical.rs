@@ -1,5 +1,6 @@
-//! Paths of mounts: what no route of its own serves goes to the secrets engine that answers for it.
-//! Data is JSON text on both ways and isn't looked into; what a path takes, its engine knows.
+//! HTTP routes for logical paths. A path without a dedicated route goes to the backend that is
+//! mounted there. Request and response data pass through as JSON text, which only the backend
+//! interprets.
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
@@ -26,7 +27,7 @@ fn path(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
 }
 
-/// The parameters of a read, as an engine takes them. One that is given more than once is a list.
+/// Converts a read's query parameters to a JSON object. A repeated parameter becomes an array.
 pub fn parameters(query: &Pairs) -> Vec<u8> {
     let mut fields: Map<String, Value> = Map::new();
     for (name, value) in query
@@ -51,7 +52,7 @@ impl HttpCall for v1::ReadRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let path = path(input);
         if path.ends_with('/') {
-            // A folder holds names, and nothing of its own.
+            // A directory has no value of its own.
             return Err(Error::new(Code::NotFound, "SECRET_NOT_FOUND", ""));
         }
         // The backend reviews the parameters.
@@ -76,7 +77,7 @@ impl HttpCall for v1::ReadRequest {
     }
 }
 
-/// Whether it lies in the cubbyhole, where a list is never cut.
+/// Returns whether a path is in the cubbyhole, whose lists ignore `after` and `limit`.
 fn is_cubbyhole(path: &str) -> bool {
     path.split('/').next() == Some(CUBBYHOLE)
 }
@@ -99,7 +100,7 @@ impl HttpCall for v1::ListRequest {
 
     fn to_reply(mut answer: Self::Answer, input: &Input) -> Reply {
         if is_cubbyhole(&path(input)) && input.query.window().is_ok_and(|part| !part.is_all()) {
-            let warning = "after and limit: lists of the cubbyhole aren't cut";
+            let warning = "after and limit are ignored for cubbyhole lists";
             answer.warnings.push(warning.to_owned());
         }
         Reply::list(answer.keys, &input.window, answer.warnings)
@@ -121,14 +122,14 @@ impl HttpCall for v1::ScanRequest {
 
     fn to_reply(answer: Self::Answer, input: &Input) -> Reply {
         match answer.keys.is_empty() {
-            // As Vault and OpenBao say it: a list of nothing is a 404 there, this isn't.
+            // As in Vault and OpenBao, an empty scan is a 200, although an empty list is a 404.
             true => Reply::data(json!({})),
             false => Reply::list(answer.keys, &input.window, answer.warnings),
         }
     }
 }
 
-/// What a write is answered with, if it is anything.
+/// Returns the reply to a write, which has no body unless there are data or warnings.
 fn written(data: Vec<u8>, warnings: Vec<String>) -> Reply {
     match data.is_empty() {
         true => Reply::done_with(warnings),
@@ -162,7 +163,7 @@ impl HttpCall for v1::WriteRequest {
         let status = u16::try_from(answer.partial_status).unwrap_or_default();
         match StatusCode::from_u16(status) {
             Ok(status) => reply.in_part(status),
-            // 0: nothing is refused.
+            // The status is 0 if no batch item failed.
             Err(_) => reply,
         }
     }
@@ -177,7 +178,7 @@ impl HttpCall for v1::PatchRequest {
         let kind = kind.and_then(|kind| kind.split(|byte| *byte == b';').next());
         let is_patch = kind.is_some_and(|kind| kind.trim_ascii().eq_ignore_ascii_case(MERGE_PATCH));
         if !is_patch {
-            let message = "a PATCH must be of the content type application/merge-patch+json";
+            let message = "a PATCH request must have the content type application/merge-patch+json";
             let reason = "UNSUPPORTED_MEDIA_TYPE";
             return Err(Error::new(Code::InvalidArgument, reason, message));
         }

@@ -1,4 +1,5 @@
-//! `sys/metrics`: what a node counts, as it is (`format=prometheus`) or in the JSON of Vault and OpenBao.
+//! The `sys/metrics` route. It returns OpenMetrics text with `format=prometheus`, and otherwise
+//! Vault's JSON format.
 
 use tenure_edge::telemetry::{OPEN_METRICS, summary};
 use tenure_proto::v1;
@@ -17,7 +18,7 @@ impl HttpCall for v1::GetMetricsRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         match input.query.get("format") {
             None | Some("" | "json" | "prometheus") => Ok(Self {}),
-            Some(_) => Err(Error::invalid_argument("format: json or prometheus")),
+            Some(_) => Err(Error::invalid_argument("format: must be json or prometheus")),
         }
     }
 

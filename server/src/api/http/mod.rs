@@ -1,5 +1,6 @@
-//! The Vault-compatible `/v1`: JSON over HTTP, the same calls through the same pipeline. One file a
-//! group says how its calls are read and answered; nothing here decides on a token or a right.
+//! The Vault-compatible HTTP API under `/v1`. It makes the same pipeline calls as gRPC. Each group
+//! of endpoints has a file that parses its requests and formats its responses. Authentication and
+//! authorization happen in the pipeline.
 
 mod audit;
 mod backup;
@@ -62,10 +63,10 @@ use crate::{
     pipeline::{CallOptions, ListWindow, RawParameters},
 };
 
-/// Under the id in this header a call is carried out once, however often it is sent: as `request_id` over gRPC.
+/// The header for an idempotency key, equivalent to `request_id` in gRPC.
 const REQUEST_ID_HEADER: &str = "x-tenure-request-id";
 
-/// Serves one call.
+/// Parses a request, executes it through the pipeline and formats the response.
 async fn serve(
     services: &Services,
     caller: &Caller,
@@ -77,7 +78,7 @@ async fn serve(
         (spoken.read)(&mut input).and_then(|call| Ok((call, input.review(spoken.unsupported)?)));
     let (call, warnings) = match parsed {
         Ok(parsed) => parsed,
-        // Whoever may make the call without a token may learn what is wrong with it.
+        // A caller that needs no token for this call may see the parse error directly.
         Err(error)
             if caller.allows_unauthenticated(spoken.unauthenticated)
                 && !pipeline.state.keys.is_sealed() =>
@@ -97,14 +98,14 @@ async fn serve(
     Ok(reply.with_warnings(warnings))
 }
 
-/// Refuses in the name of the pipeline: who asks is found out first.
+/// Rejects a request through the pipeline, so that the caller is authenticated first.
 async fn refuse(services: &Services, caller: &Caller, call: Refused) -> Result<Reply, Status> {
     let call = caller.refused(call);
     services.pipeline.call(call, CallOptions::default()).await?;
-    Err(Error::internal("a refused request succeeded").into())
+    Err(Error::internal("a rejected request unexpectedly succeeded").into())
 }
 
-/// Answers one request.
+/// Handles one HTTP request.
 pub async fn answer(services: Arc<Services>, request: Request<Body>) -> Response<Body> {
     let id = request.extensions().get::<RequestId>().copied();
     let is_head = request.method() == Method::HEAD;
@@ -121,7 +122,7 @@ pub async fn answer(services: Arc<Services>, request: Request<Body>) -> Response
     reply.into_response(id)
 }
 
-/// The same request at the active node, if one is known: for whom a standby doesn't pass it on.
+/// Redirects a request that may not be forwarded to the active node, if one is known.
 fn elsewhere(services: &Services, uri: &Uri) -> Option<Reply> {
     let members = services.pipeline.state.node.status()?.members;
     let active = members.into_iter().find(|known| known.leader)?;
@@ -131,7 +132,7 @@ fn elsewhere(services: &Services, uri: &Uri) -> Option<Reply> {
     HeaderValue::from_str(&location).ok().map(Reply::elsewhere)
 }
 
-/// Where a request whose path has two slashes in a row belongs.
+/// Returns the redirect location for a path with consecutive slashes.
 fn with_single_slashes(uri: &Uri) -> Option<HeaderValue> {
     let path = route::with_single_slashes(uri.path())?;
     let location = match uri.query() {
@@ -141,7 +142,7 @@ fn with_single_slashes(uri: &Uri) -> Option<HeaderValue> {
     HeaderValue::from_str(&location).ok()
 }
 
-/// The logical path that a request asks for, as far as it can be read.
+/// Returns a request's logical path, or the raw path if it cannot be decoded.
 pub fn logical_path(raw: &str) -> String {
     let path = route::percent_decode(raw, false).unwrap_or_else(|| raw.to_owned());
     path.strip_prefix("/v1/").unwrap_or(&path).to_owned()
@@ -151,13 +152,13 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     let (parts, body) = request.into_parts();
     let uri = &parts.uri;
     if let Some(location) = with_single_slashes(uri) {
-        // All of it, as below.
+        // Drain the body first, for the reason given below.
         drop(body::read(body).await);
         return Ok(Reply::elsewhere(location));
     }
     if !route::is_ours(uri.path()) {
         let (status, code) = (StatusCode::NOT_FOUND, Code::NotFound);
-        return Ok(Reply::error(status, code, "the API is under /v1"));
+        return Ok(Reply::error(status, code, "unknown path: the API is served under /v1"));
     }
     let query = Pairs::of_query(uri.query().unwrap_or_default())?;
     let Some(operation) = route::operation(&parts.method, |name| query.is_true(name)) else {
@@ -176,13 +177,14 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     {
         return handler(services, caller, body).await;
     }
-    // All of it, whatever becomes of it: many clients send the whole body before they read.
+    // Always read the whole body, because many clients send all of it before they read the
+    // response.
     let bytes = match operation {
         Operation::Write | Operation::Patch | Operation::Delete => body::read(body).await?,
         _ => Bytes::new(),
     };
     if operation == Operation::Write && path.ends_with('/') {
-        let error = Error::invalid_argument("a path that is written to can't end in a slash");
+        let error = Error::invalid_argument("cannot write to a path that ends in a slash");
         return refuse(&services, &caller, Refused::with(&error)).await;
     }
     let (entry, captures) = match route::find(operation, &path) {
@@ -197,11 +199,11 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     };
     let content_type = parts.headers.get(CONTENT_TYPE).cloned();
     let request_id = parts.headers.get(REQUEST_ID_HEADER);
-    // What no id can be is refused with the call.
+    // An invalid ID is rejected later, by the call itself.
     let request_id = request_id.map_or_else(String::new, |id| {
         String::from_utf8_lossy(id.as_bytes()).into_owned()
     });
-    // What is written stands in the body alone, and what is read is asked for in the query.
+    // Writes take their parameters only from the body, and reads only from the query.
     let (query, raw_parameters) = match operation {
         Operation::Write | Operation::Patch => (
             query.disabled(),
@@ -214,7 +216,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     };
     caller.raw_parameters = match entry.handler {
         Handler::Call(spoken) if spoken.takes_bytes => None,
-        // What is broken is told below.
+        // A malformed body is reported below.
         _ => Some(RawParameters(raw_parameters.unwrap_or_default())),
     };
     let fields = match entry.handler {
@@ -248,7 +250,7 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
         (Handler::Call(spoken), Ok(fields)) => {
             serve(&services, &caller, input(fields), spoken).await
         }
-        // Served above: its body is no message.
+        // Unreachable in practice: streamed routes were served above.
         (Handler::Streamed(_), Ok(_)) => {
             refuse(&services, &caller, Refused::unsupported_operation()).await
         }
@@ -258,14 +260,14 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
 
 fn no_such_verb(verb: &Method) -> Reply {
     let (status, message) = match verb.as_str() {
-        // Vault and OpenBao say so while no origin may call them from a browser.
-        "OPTIONS" => (StatusCode::BAD_REQUEST, "CORS is not offered"),
+        // Vault and OpenBao also return 400 while CORS is disabled.
+        "OPTIONS" => (StatusCode::BAD_REQUEST, "CORS is not supported"),
         _ => (StatusCode::METHOD_NOT_ALLOWED, "unsupported operation"),
     };
     Reply::error(status, Code::Unimplemented, message)
 }
 
-/// There is one namespace, `root`: another one is never taken for it.
+/// Rejects any namespace other than `root`, so that a request is never served from the wrong one.
 fn other_namespace(headers: &HeaderMap) -> Result<(), Error> {
     let mut asked = headers.get_all("x-vault-namespace").iter();
     let is_root = |name: &HeaderValue| {
@@ -276,7 +278,7 @@ fn other_namespace(headers: &HeaderMap) -> Result<(), Error> {
     if asked.all(is_root) {
         return Ok(());
     }
-    let message = "there is no namespace but root: leave X-Vault-Namespace out";
+    let message = "only the root namespace is supported; remove the X-Vault-Namespace header";
     Err(Error::new(Code::NotFound, "NO_NAMESPACE", message))
 }
 

@@ -1,5 +1,5 @@
-//! `sys/mounts`, `sys/auth`, `sys/remount` and `sys/internal/ui/mounts`: MountService as Vault's
-//! clients know it.
+//! HTTP routes of `MountService`: `sys/mounts`, `sys/auth`, `sys/remount` and
+//! `sys/internal/ui/mounts`.
 
 use http::StatusCode;
 use prost_types::Duration;
@@ -33,12 +33,12 @@ const VISIBLE: &str = "/v1/sys/internal/ui/mounts";
 const ANSWERING: &str = "/v1/sys/internal/ui/mounts/{path...}";
 const MOVE: &str = "/v1/sys/remount/status/{id}";
 
-/// Whether a mount is an auth method.
+/// Returns whether a mount path belongs to an auth method.
 fn is_auth(path: &str) -> bool {
     path.starts_with("auth/")
 }
 
-/// The path of a mount: an auth method's lies under `auth/`, which its route leaves out.
+/// Returns the mount path, adding the `auth/` prefix that the `sys/auth` routes omit.
 fn path(input: &Input) -> String {
     let path = input.capture().unwrap_or_default();
     match input.pattern {
@@ -47,7 +47,7 @@ fn path(input: &Input) -> String {
     }
 }
 
-/// A lifetime of a mount. Absent and empty: nothing is said; "system" is how Vault and OpenBao say 0.
+/// Takes a TTL field; `None` if it is absent or empty. As in Vault and OpenBao, "system" means 0.
 fn lifetime(fields: &mut Fields, name: &'static str) -> Result<Option<Duration>, Error> {
     match fields.take_text(name, "system") {
         true => Ok(Some(Duration::default())),
@@ -60,7 +60,7 @@ fn names(fields: &mut Fields, field: &'static str) -> Result<Option<Vec<String>>
     Ok(texts(fields, field)?.map(|texts| texts.values))
 }
 
-/// Takes the fields whose values audit records show in clear; `None` if the field is absent.
+/// Takes a list of field names that audit records leave unhashed; `None` if it is absent.
 fn audit_keys(fields: &mut Fields, field: &'static str) -> Result<Option<v1::AuditKeys>, Error> {
     Ok(names(fields, field)?.map(|keys| v1::AuditKeys { keys }))
 }
@@ -81,7 +81,7 @@ fn optional_settings(found: &v1::MountInfo) -> impl Iterator<Item = (&'static st
         .chain(visibility)
 }
 
-/// When an auth method locks names, in the words of Vault and OpenBao; `None`: nothing is said.
+/// Takes an auth method's `user_lockout_config`; `None` if it is absent.
 fn lockout(fields: &mut Fields) -> Result<Option<v1::UserLockoutConfig>, Error> {
     const FIELD: &str = "user_lockout_config";
     let is_set = fields.has(FIELD);
@@ -179,7 +179,7 @@ impl HttpCall for v1::RemountRequest {
     }
 
     fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        // It is done. Clients ask on how it goes, by an id: the mount's own.
+        // The move is already complete. Clients poll its status by ID, so return the mount's UUID.
         let id = answer.mount.unwrap_or_default().uuid;
         Reply::data_and_fields(Map::from_iter([("migration_id".to_owned(), id.into())]))
     }
@@ -282,7 +282,7 @@ impl HttpCall for v1::GetPathHelpRequest {
     }
 }
 
-/// Beside the envelope's own fields and in its data.
+/// Returns a reply with an object's fields both in `data` and at the top level.
 pub(super) fn both(value: Value) -> Reply {
     match value {
         Value::Object(fields) => Reply::data_and_fields(fields),
@@ -300,7 +300,7 @@ fn configured_options(mount: &v1::MountInfo) -> Option<Value> {
     (!options.is_empty()).then(|| json!(options))
 }
 
-/// A mount in the words of Vault and OpenBao, who write 0 where a mount leaves a lifetime to the system.
+/// Formats a mount as Vault and OpenBao do. A TTL of 0 means the system default.
 fn shown(found: v1::MountInfo) -> Value {
     let config = found.config.unwrap_or_default();
     let options = configured_options(&found);
@@ -331,7 +331,7 @@ fn shown(found: v1::MountInfo) -> Value {
     })
 }
 
-/// When an auth method locks names, by other names than those that clients send.
+/// Formats the lockout settings. Responses use different field names from requests.
 fn shown_lockout(lockout: &v1::UserLockoutConfig) -> Map<String, Value> {
     let times = [
         ("user_lockout_duration", &lockout.lockout_duration),
@@ -349,7 +349,7 @@ fn shown_lockout(lockout: &v1::UserLockoutConfig) -> Map<String, Value> {
     all.map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-/// What a mount is tuned to: the lifetimes as they hold.
+/// Formats a mount's tuning, with the effective TTLs.
 fn tuning(found: &v1::MountInfo) -> Value {
     let holds = found.effective.unwrap_or_default();
     let mut tuning = json!({

@@ -1,5 +1,5 @@
-//! `sys/policies/acl`, its older form `sys/policy`, and `sys/capabilities…`: PolicyService as
-//! Vault's clients know it.
+//! HTTP routes of `PolicyService`: `sys/policies/acl`, the legacy `sys/policy`, and
+//! `sys/capabilities…`.
 
 use serde_json::{Map, Value, json};
 use tenure_backends::unsupported::Unsupported;
@@ -30,7 +30,7 @@ impl HttpCall for v1::WritePolicyRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let policy = input.fields.text("policy")?;
-        // `rules` is what it was called before.
+        // `rules` is the legacy name of `policy`.
         let rules = input.fields.text("rules")?;
         Ok(Self {
             name: name(input),
@@ -104,14 +104,14 @@ impl HttpCall for v1::GetCapabilitiesRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let fields = &mut input.fields;
-        // `path` is what it was called before; it may hold several, too.
+        // `path` is the legacy name of `paths`, and may also be a list.
         let (mut paths, path) = (fields.texts("paths")?, fields.texts("path")?);
         paths.extend(path);
         let target = match input.pattern {
             OF_TOKEN => Some(Target::Token(fields.handle("token")?)),
             OF_ACCESSOR => Some(Target::Accessor(fields.handle("accessor")?)),
             _ => {
-                // Clients send their own token along; it is in the headers.
+                // Clients repeat their own token in the body. The one in the headers applies.
                 fields.handle("token")?;
                 None
             }

@@ -1,4 +1,4 @@
-//! `sys/quotas/…`: QuotaService as Vault's clients know it.
+//! HTTP routes of `QuotaService`: `sys/quotas/…`.
 
 use serde_json::json;
 use tenure_backends::unsupported::Unsupported;
@@ -20,10 +20,10 @@ fn name(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
 }
 
-/// A whole number; 0 if there is none.
+/// Takes a non-negative integer field, which defaults to 0.
 fn number(input: &mut Input, field: &'static str) -> Result<u64, Error> {
     let asked = input.fields.integer(field)?.unwrap_or_default();
-    u64::try_from(asked).map_err(|_| Error::invalid_argument(format!("{field}: negative")))
+    u64::try_from(asked).map_err(|_| Error::invalid_argument(format!("{field}: must not be negative")))
 }
 
 /// Takes the fields that clients copy from a read. The path determines both.
@@ -40,7 +40,7 @@ impl HttpCall for v1::WriteRateLimitRequest {
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         take_echoed_fields(input)?;
-        // 0 is how clients write "no block".
+        // Clients send 0 to disable blocking.
         let block = input.fields.duration("block_interval")?;
         let limit = v1::RateLimit {
             name: name(input),
@@ -144,8 +144,8 @@ impl HttpCall for v1::WriteLeaseCountRequest {
     }
 
     fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        let warning = "what is there already is being counted: until that is done, the quota refuses by \
-             what it has counted so far";
+        let warning = "existing leases are still being counted; until then, the quota enforces the \
+             count so far";
         Reply::done_with(
             answer
                 .counting

@@ -1,5 +1,5 @@
-//! `sys/rotate`, `sys/rotate/config` and `sys/key-status`: the barrier key, and when it is rotated by
-//! itself.
+//! HTTP routes for the barrier key and its rotation: `sys/rotate`, `sys/rotate/config` and
+//! `sys/key-status`.
 
 use serde_json::{Map, Value, json};
 use tenure_proto::v1;
@@ -50,7 +50,7 @@ impl HttpCall for v1::GetRotationConfigRequest {
     }
 
     fn to_reply(answer: Self::Answer, _input: &Input) -> Reply {
-        // As Vault and OpenBao show it: 0, or a text of hours, minutes and seconds.
+        // Vault and OpenBao return either 0 or a string such as "24h0m0s".
         let interval = answer.interval.map_or_else(
             || Value::from(0),
             |interval| {
@@ -77,7 +77,7 @@ impl HttpCall for v1::WriteRotationConfigRequest {
         Ok(Self {
             enabled: fields.flag("enabled")?,
             max_operations: operations
-                .map_err(|_| Error::invalid_argument("max_operations: can't be negative"))?,
+                .map_err(|_| Error::invalid_argument("max_operations: must not be negative"))?,
             interval: fields.duration("interval")?,
         })
     }

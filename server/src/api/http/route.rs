@@ -1,5 +1,5 @@
-//! Routes: verb and path of a request → the call that it is. A path is decoded once and must be
-//! canonical, so that no spelling of one path reaches another. Decides nothing about rights.
+//! Maps a request's method and path to a route. A path is decoded once and must be canonical, so
+//! that no alternative spelling can reach a different path.
 
 use std::{cmp::Reverse, sync::OnceLock};
 
@@ -8,14 +8,14 @@ use http::Method;
 use super::binding::{Handler, HttpBinding, routes};
 use crate::{error::Error, limits::HTTP_PATH_BYTES_MAX};
 
-/// What is done to a path, as Vault and OpenBao name it.
+/// An operation on a path, as Vault and OpenBao name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// GET.
     Read,
     /// LIST, or GET with `list=true`.
     List,
-    /// SCAN, or GET with `scan=true`: a list of all levels.
+    /// SCAN, or GET with `scan=true`: a recursive list.
     Scan,
     /// POST or PUT, which are the same.
     Write,
@@ -23,24 +23,24 @@ pub enum Operation {
     Delete,
     /// PATCH.
     Patch,
-    /// HEAD, which only health knows.
+    /// HEAD, which only `sys/health` supports.
     Head,
-    /// GET with `help=true`: what the path is for.
+    /// GET with `help=true`: the path's help text.
     Help,
 }
 
-/// One operation on one pattern of paths.
+/// An operation and a path pattern.
 #[derive(Clone, Copy, Debug)]
 pub struct Route {
-    /// What is done.
+    /// The operation.
     pub operation: Operation,
-    /// The path, such as `/v1/sys/leases/renew/{id...}`: `{x}` is one segment, `{x...}` is one or
-    /// more, at the end or before one that is written. It is the name of the request in metrics
-    /// and logs.
+    /// The path pattern, such as `/v1/sys/leases/renew/{id...}`. `{x}` matches one segment.
+    /// `{x...}` matches one or more, and must be last or precede a final literal segment. Metrics
+    /// and logs identify a request by this pattern.
     pub pattern: &'static str,
 }
 
-/// GET.
+/// Returns a GET route.
 pub const fn read(pattern: &'static str) -> Route {
     Route {
         operation: Operation::Read,
@@ -48,7 +48,7 @@ pub const fn read(pattern: &'static str) -> Route {
     }
 }
 
-/// LIST, or GET with `list=true`.
+/// Returns a route for LIST, or GET with `list=true`.
 pub const fn list(pattern: &'static str) -> Route {
     Route {
         operation: Operation::List,
@@ -56,7 +56,7 @@ pub const fn list(pattern: &'static str) -> Route {
     }
 }
 
-/// SCAN, or GET with `scan=true`.
+/// Returns a route for SCAN, or GET with `scan=true`.
 pub const fn scan(pattern: &'static str) -> Route {
     Route {
         operation: Operation::Scan,
@@ -64,7 +64,7 @@ pub const fn scan(pattern: &'static str) -> Route {
     }
 }
 
-/// POST or PUT.
+/// Returns a route for POST or PUT.
 pub const fn write(pattern: &'static str) -> Route {
     Route {
         operation: Operation::Write,
@@ -72,7 +72,7 @@ pub const fn write(pattern: &'static str) -> Route {
     }
 }
 
-/// DELETE.
+/// Returns a DELETE route.
 pub const fn delete(pattern: &'static str) -> Route {
     Route {
         operation: Operation::Delete,
@@ -80,7 +80,7 @@ pub const fn delete(pattern: &'static str) -> Route {
     }
 }
 
-/// PATCH.
+/// Returns a PATCH route.
 pub const fn patch(pattern: &'static str) -> Route {
     Route {
         operation: Operation::Patch,
@@ -88,7 +88,7 @@ pub const fn patch(pattern: &'static str) -> Route {
     }
 }
 
-/// GET with `help=true`.
+/// Returns a route for GET with `help=true`.
 pub const fn help(pattern: &'static str) -> Route {
     Route {
         operation: Operation::Help,
@@ -96,30 +96,29 @@ pub const fn help(pattern: &'static str) -> Route {
     }
 }
 
-/// The paths of mounts: what no other route knows. It is the name of all of them in metrics and
-/// logs.
+/// The fallback pattern for paths in mounts. Metrics and logs identify all such requests by it.
 pub const LOGICAL: &str = "/v1/{path...}";
 
-/// What a request came to.
+/// The result of a route lookup.
 pub enum Found {
-    /// A route, with what its pattern captured.
+    /// The matching route, with its captured segments.
     Route(&'static Entry, Vec<String>),
-    /// The path is known, and offers other operations.
+    /// The path is known but does not support the operation.
     OtherOperations,
-    /// The path is nobody's.
+    /// No pattern matches the path.
     Nothing,
 }
 
-/// A route and what serves it.
+/// A route and its handler.
 pub struct Entry {
     /// The route.
     pub route: Route,
-    /// What serves it.
+    /// The route's handler.
     pub handler: Handler,
 }
 
-/// All routes, the more specific ones first: those without a capture, those with an end, the longer
-/// ones.
+/// Returns all routes, most specific first: literal patterns, then patterns that do not end in
+/// `{x...}`, then the rest. Within each group, longer patterns come first.
 fn table() -> &'static [Entry] {
     static TABLE: OnceLock<Vec<Entry>> = OnceLock::new();
     TABLE.get_or_init(|| {
@@ -133,12 +132,13 @@ fn table() -> &'static [Entry] {
     })
 }
 
-/// Every name that a request can have.
+/// Returns the pattern of every route.
 pub fn patterns() -> impl Iterator<Item = &'static str> {
     table().iter().map(|entry| entry.route.pattern)
 }
 
-/// The name of a raw path: one of [`patterns`], or empty outside of `/v1`.
+/// Returns the pattern that matches a raw path: one of [`patterns`], or an empty string outside
+/// `/v1`.
 pub fn pattern_of(raw: &str) -> &'static str {
     if !is_ours(raw) {
         return "";
@@ -153,14 +153,16 @@ pub fn pattern_of(raw: &str) -> &'static str {
     found.map_or(LOGICAL, |entry| entry.route.pattern)
 }
 
-/// Whether a raw path lies under `/v1/`.
+/// Returns whether a raw path is under `/v1/`.
 pub fn is_ours(raw: &str) -> bool {
     raw.starts_with("/v1/")
 }
 
-/// A raw path under `/v1/` with one slash wherever it has several in a row; `None` if it has them
-/// nowhere. Clients put base and path together and get two: Vault and OpenBao send them to the right path, and
-/// they follow. The path that was asked for is never served itself.
+/// Collapses consecutive slashes in a raw path. Returns `None` if there are none, or if the result
+/// is not under `/v1/`.
+///
+/// Clients produce double slashes when they join a base URL and a path. Like Vault and OpenBao,
+/// Tenure redirects such a request and never serves the original path.
 pub fn with_single_slashes(raw: &str) -> Option<String> {
     if !raw.contains("//") {
         return None;
@@ -176,12 +178,12 @@ pub fn with_single_slashes(raw: &str) -> Option<String> {
 
 /// Finds the route of a canonical path.
 pub fn find(operation: Operation, path: &str) -> Found {
-    // Vault and OpenBao list `a` and `a/` alike. A read of `a/` is another path than that of `a`.
+    // Vault and OpenBao list `a` and `a/` alike, but treat them as different paths in a read.
     let path = match operation {
         Operation::List | Operation::Scan => path.strip_suffix('/').unwrap_or(path),
         _ => path,
     };
-    // The most specific pattern decides, whatever it offers.
+    // The most specific pattern wins, even if it does not support the operation.
     let mut patterns = table().iter().map(|entry| entry.route.pattern);
     let found = patterns.find_map(|pattern| Some((pattern, captures(pattern, path)?)));
     let Some((pattern, captured)) = found else {
@@ -198,8 +200,8 @@ pub fn find(operation: Operation, path: &str) -> Found {
     }
 }
 
-/// How a call of this method is spoken at a path, or else wherever it is; with the pattern, and what that
-/// captures.
+/// Returns the binding, pattern and captures of a gRPC method's route at `path`. If no route of the
+/// method matches the path, falls back to its first route, without captures.
 pub fn of_method(method: &str, path: &str) -> Option<(HttpBinding, &'static str, Vec<String>)> {
     let spoken = |entry: &'static Entry| match entry.handler {
         Handler::Call(spoken) if spoken.method == method => Some((spoken, entry.route.pattern)),
@@ -249,7 +251,8 @@ fn captures(pattern: &str, path: &str) -> Option<Vec<String>> {
     rest.is_none().then_some(captured)
 }
 
-/// The verb of a request, whose query may be true of `list`, `scan` and `help`. `None`: there is no such verb.
+/// Returns the operation for an HTTP method and the `list`, `scan` and `help` query flags. Returns
+/// `None` if the method is unknown or the flags conflict.
 pub fn operation(method: &Method, is_true: impl Fn(&str) -> bool) -> Option<Operation> {
     match method.as_str() {
         "GET" if is_true("help") => Some(Operation::Help),
@@ -269,14 +272,14 @@ pub fn operation(method: &Method, is_true: impl Fn(&str) -> bool) -> Option<Oper
     }
 }
 
-/// Decodes a raw path, once, and refuses what is not canonical: empty segments (but for one slash
-/// at the end), `.` and `..`, control characters.
+/// Decodes a raw path once and checks that it is canonical: no empty segments other than one
+/// trailing slash, no `.` or `..`, and no control characters.
 ///
 /// # Errors
-/// It is not, or too long.
+/// Fails if the path is not canonical or is too long.
 pub fn canonical(raw: &str) -> Result<String, Error> {
     if raw.len() > HTTP_PATH_BYTES_MAX {
-        let message = format!("the path has more than {HTTP_PATH_BYTES_MAX} bytes");
+        let message = format!("the path exceeds {HTTP_PATH_BYTES_MAX} bytes");
         return Err(Error::invalid_argument(message));
     }
     let bad = || Error::invalid_argument("the path is not canonical");
@@ -290,7 +293,8 @@ pub fn canonical(raw: &str) -> Result<String, Error> {
     Ok(path)
 }
 
-/// Decodes `%xx` once, and `+` as a space where forms say so. `None`: broken, or no UTF-8.
+/// Decodes `%xx` escapes once, and optionally `+` as a space. Returns `None` if an escape is
+/// malformed or the result is not UTF-8.
 pub fn percent_decode(text: &str, plus_is_space: bool) -> Option<String> {
     let mut decoded = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
@@ -311,7 +315,7 @@ pub fn percent_decode(text: &str, plus_is_space: bool) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// Planted bug: decoded twice. Caught.
+    /// Guards against decoding a path twice.
     #[test]
     fn paths_are_decoded_once_and_must_be_canonical() {
         for (raw, wanted) in [
@@ -319,7 +323,7 @@ mod tests {
             ("/v1/a%20b/c", Some("/v1/a b/c")),
             ("/v1/a/", Some("/v1/a/")),
             ("/v1/a%2Fb", Some("/v1/a/b")),
-            // Decoded once: what is encoded twice stays encoded once.
+            // A double-encoded character loses only one level of encoding.
             ("/v1/a/%252e%252e/b", Some("/v1/a/%2e%2e/b")),
             ("/v1/a%252Fb", Some("/v1/a%2Fb")),
             ("/v1/a/../b", None),
@@ -346,7 +350,7 @@ mod tests {
         assert!(canonical(&long(HTTP_PATH_BYTES_MAX + 1)).is_err());
     }
 
-    /// `//host/…` would be the path of another host.
+    /// A redirect to `//host/…` would point to another host.
     #[test]
     fn a_slash_too_many_is_taken_away() {
         for (raw, wanted) in [
@@ -396,7 +400,7 @@ mod tests {
         assert_eq!(of("GET", "help list"), Some(Operation::Help));
         assert_eq!(of("SCAN", "list"), Some(Operation::Scan));
         assert_eq!(of("POST", "list"), of("PUT", ""));
-        // Which of them is meant?
+        // The flags conflict.
         assert_eq!(of("GET", "list scan"), None);
         for verb in ["FROB", "get", "TRACE", "CONNECT"] {
             assert_eq!(of(verb, ""), None);
@@ -424,7 +428,7 @@ mod tests {
         }
         assert_eq!(found(Operation::Delete, "/v1/sys/seal"), "other");
         assert_eq!(found(Operation::Read, "/v1/"), "nothing");
-        // A mount is never taken for the tuning of the one above, nor the other way.
+        // A mount path and a mount's `tune` path are never confused.
         let tune = "/v1/sys/mounts/{path...}/tune";
         assert_eq!(found(Operation::Write, "/v1/sys/mounts/a/b/tune"), tune);
         assert_eq!(found(Operation::Delete, "/v1/sys/mounts/a/tune"), "other");

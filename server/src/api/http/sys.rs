@@ -1,5 +1,5 @@
-//! What needs no token: health, seal status, leader, init and unseal. They answer without an
-//! envelope, and go through the same services as over gRPC.
+//! HTTP routes that need no token: health, seal status, leader, init, unseal and join. They respond
+//! without an envelope, and use the same implementations as gRPC.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{api::Services, audit::BLOCKED, error::Error, operations::UnauthenticatedCall};
 
-/// When a node was active that never was: what Vault and OpenBao say.
+/// The `active_time` that Vault and OpenBao report for a node that is not active.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 type Open = fn(Arc<Services>, Caller, Input) -> Replying;
@@ -63,16 +63,16 @@ async fn status(services: &Services) -> Result<v1::SealStatus, Status> {
     Ok(answer.status.unwrap_or_default())
 }
 
-/// What a node is to a load balancer.
+/// A node's health, as reported to load balancers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     Uninitialized,
     Sealed,
-    /// Open, and no leader with a quorum is heard of.
+    /// Unsealed, but not in contact with a leader that has a quorum.
     NoQuorum,
-    /// No audit device can be written to: calls are refused.
+    /// No audit device is writable, so calls are rejected.
     Unaudited,
-    /// The cluster has removed it.
+    /// Removed from the cluster.
     Removed,
     Standby,
     Active,
@@ -93,16 +93,16 @@ impl Standing {
         }
     }
 
-    /// The status of its health, with what the caller wants instead.
+    /// Returns the HTTP status for this state, applying the overrides in the query.
     fn code(self, query: &Pairs) -> Result<StatusCode, Error> {
-        // All are read: a mistake shows before the day that its code is needed.
+        // Parse all overrides, so that a typo is reported before the state that needs it occurs.
         let asked = |name: &str, otherwise: u16| match query.get(name) {
             None | Some("") => Ok(otherwise),
             Some(text) => text
                 .parse()
                 .ok()
                 .filter(|code| (200..1000).contains(code))
-                .ok_or_else(|| Error::invalid_argument(format!("{name}: not a status"))),
+                .ok_or_else(|| Error::invalid_argument(format!("{name}: must be an HTTP status code from 200 to 999"))),
         };
         let (active, standby) = (asked("activecode", 200)?, asked("standbycode", 429)?);
         let (sealed, none) = (asked("sealedcode", 503)?, asked("uninitcode", 501)?);
@@ -110,14 +110,14 @@ impl Standing {
         let code = match self {
             Self::Uninitialized => none,
             Self::Sealed => sealed,
-            // Whatever is asked for instead of other standings: it can't serve.
+            // These states cannot be overridden, because the node cannot serve requests.
             Self::NoQuorum | Self::Unaudited => 503,
             Self::Removed => removed,
             Self::Standby if query.is_true("standbyok") => active,
             Self::Standby => standby,
             Self::Active => active,
         };
-        StatusCode::from_u16(code).map_err(|_| Error::invalid_argument("not a status"))
+        StatusCode::from_u16(code).map_err(|_| Error::invalid_argument("invalid HTTP status code"))
     }
 }
 
@@ -141,7 +141,7 @@ async fn health(services: Arc<Services>, input: Input) -> Result<Reply, Status> 
     });
     names(&mut body, &status);
     let reply = Reply::bare(code, body);
-    // A status without a body has none, whoever asked for it.
+    // A 204 must not have a body, even if it comes from an override.
     Ok(if code == StatusCode::NO_CONTENT {
         reply.without_body()
     } else {
@@ -157,7 +157,7 @@ fn problem(known: &v1::Problem) -> Value {
     })
 }
 
-/// The cluster's name and id, which only an open node shows.
+/// Adds the cluster's name and ID, which only an unsealed node reports.
 fn names(body: &mut Value, status: &v1::SealStatus) {
     if !status.cluster_id.is_empty() {
         body["cluster_name"] = status.cluster_name.clone().into();
@@ -203,7 +203,7 @@ async fn leader(services: Arc<Services>) -> Result<Reply, Status> {
     match Standing::of(&status) {
         Standing::Uninitialized => return Err(Error::not_initialized().into()),
         Standing::Sealed => return Err(Error::sealed().into()),
-        // It says of itself what it knows: that there is no leader.
+        // An unsealed node reports what it knows, even if that is no leader.
         Standing::Unaudited
         | Standing::NoQuorum
         | Standing::Removed
@@ -246,7 +246,7 @@ pub(super) fn init_request(input: &mut Input) -> Result<v1::InitRequest, Error> 
         .count("stored_shares")?
         .is_some_and(|count| count > 1)
     {
-        let message = "stored_shares: a provider keeps one key, which has no shares";
+        let message = "stored_shares: must be 0 or 1, because the seal provider stores a single key";
         return Err(Error::invalid_argument(message));
     }
     Ok(call)
@@ -310,7 +310,7 @@ async fn join(services: Arc<Services>, mut input: Input) -> Result<Reply, Status
     let call = join_request(&mut input)?;
     let warnings = input.review(unsupported::JOIN)?;
     if call.leader_api_address.is_empty() {
-        return Err(Error::invalid_argument("leader_api_addr: missing").into());
+        return Err(Error::invalid_argument("leader_api_addr: is required").into());
     }
     call.answer(&services.pipeline.instance, None).await?;
     Ok(Reply::bare(StatusCode::OK, json!({ "joined": true })).with_warnings(warnings))

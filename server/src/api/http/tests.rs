@@ -1,4 +1,4 @@
-//! The rules of the HTTP API that need no node.
+//! Tests of the HTTP adapter that need no running node.
 
 use tenure_proto::v1;
 use tonic::Extensions;
@@ -14,7 +14,7 @@ fn headers(name: &'static str, value: &str) -> HeaderMap {
     headers
 }
 
-/// Planted bug: only the first header was looked at. Caught.
+/// Every namespace header must be checked, not only the first.
 #[test]
 fn another_namespace_is_refused_and_the_root_is_not() {
     let ok = |value: &str| other_namespace(&headers("x-vault-namespace", value)).is_ok();
@@ -29,7 +29,7 @@ fn another_namespace_is_refused_and_the_root_is_not() {
     assert!(other_namespace(&twice).is_err());
 }
 
-/// What was sent may be long, and hold secrets: a standby would pass it on.
+/// The raw parameters may be large and hold secrets, and a standby would forward them.
 #[test]
 fn a_refused_request_goes_without_what_was_sent() {
     let caller = Caller {
@@ -45,7 +45,7 @@ fn a_refused_request_goes_without_what_was_sent() {
     assert!(call.extensions().get::<RawParameters>().is_some());
 }
 
-/// Reads a body as the call of a pattern.
+/// Parses a body as the call `C` on the given route.
 fn read_as<C: HttpCall>(pattern: &'static str, body: &str) -> Result<C, Error> {
     C::from_http(&mut input(pattern, body)?)
 }
@@ -130,8 +130,8 @@ fn a_lookup_without_a_token_is_of_the_callers_own() {
     assert!(lookup("{}").is_ok_and(|call| call.token == "own"));
 }
 
-/// `jq -Rs` and `base64` send the line ends of files and pipes along. They are no part of what is read;
-/// what is kept as text keeps them.
+/// `jq -Rs` and `base64` include the trailing newline of a file or pipe. It is trimmed from parsed
+/// values, but kept in free-text fields.
 #[test]
 fn line_ends_are_no_part_of_what_is_read() {
     let renew = |body| read_as::<v1::RenewTokenRequest>("/v1/auth/token/renew", body);

@@ -1,4 +1,4 @@
-//! `auth/token/…`: TokenService as Vault's clients know it.
+//! HTTP routes of `TokenService`: `auth/token/…`.
 
 use serde_json::{Value, json};
 use tenure_core::types::limits::PAGE_ROWS_MAX;
@@ -31,11 +31,11 @@ impl HttpCall for v1::CreateTokenRequest {
         };
         let fields = &mut input.fields;
         if !fields.text("entity_alias")?.is_empty() {
-            let message = "entity_alias: only with a role that allows it";
+            let message = "entity_alias: requires a role that allows the alias";
             return Err(Error::invalid_argument(message));
         }
         let id = fields.text("id")?;
-        // `lease` is what ttl was called before.
+        // `lease` is the legacy name of `ttl`.
         let (ttl, lease) = (fields.duration("ttl")?, fields.duration("lease")?);
         let no_parent = fields.flag("no_parent")?.unwrap_or(false);
         Ok(Self {
@@ -43,7 +43,7 @@ impl HttpCall for v1::CreateTokenRequest {
             policies: fields.texts("policies")?,
             meta: fields.text_map("meta")?.into_iter().collect(),
             display_name: fields.text("display_name")?,
-            // 0 is how Vault and OpenBao say "without limit".
+            // In Vault and OpenBao, 0 means unlimited.
             num_uses: fields.count("num_uses")?.filter(|uses| *uses > 0),
             no_parent,
             orphan: input.pattern == CREATE_ORPHAN,
@@ -79,13 +79,13 @@ fn token_type(number: i32) -> &'static str {
     }
 }
 
-/// The token of a login.
+/// Returns the reply to a login.
 pub(super) fn login(mut made: v1::Auth, warnings: Vec<String>) -> Reply {
     made.warnings.extend(warnings);
     auth(Some(made))
 }
 
-/// A token that was made or renewed.
+/// Returns the reply for a token that was issued or renewed.
 fn auth(auth: Option<v1::Auth>) -> Reply {
     let auth = auth.unwrap_or_default();
     let mut policies = [&auth.policies[..], &auth.identity_policies[..]].concat();
@@ -132,7 +132,7 @@ fn token(token: Option<v1::TokenInfo>) -> Reply {
         "ttl": seconds(token.ttl.as_ref()),
         "type": token_type(token.r#type),
     });
-    // These are there only when they say something.
+    // These fields are included only when they are set.
     let mut also = |name: &str, value: Value| data[name] = value;
     if let Some(at) = &token.last_renewal_time {
         also("last_renewal", time(Some(at)));
@@ -165,11 +165,11 @@ impl HttpCall for v1::LookupTokenRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         let mut token = input.fields.handle("token")?;
         if token.is_empty() {
-            // Of a GET: what is written has no query.
+            // A GET passes the token in the query. Writes ignore the query.
             token = input.query.get("token").unwrap_or_default().to_owned();
         }
         if token.is_empty() {
-            // None named: the caller's own. Without one, the pipeline refuses.
+            // Default to the caller's token. If there is none, the pipeline rejects the call.
             token = input.own_token.clone().unwrap_or_default();
         }
         Ok(Self { token })
@@ -271,7 +271,7 @@ impl HttpCall for v1::RevokeSelfRequest {
         Ok(Self {})
     }
 
-    /// Without the warnings: clients expect no answer from a token that is gone.
+    /// Drops the warnings, because clients expect an empty response here.
     fn to_reply(_answer: Self::Answer, _input: &Input) -> Reply {
         Reply::done()
     }

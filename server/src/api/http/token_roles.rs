@@ -1,5 +1,5 @@
-//! `auth/token/roles/…`, `sys/auth/token/tune` and the tidying of tokens and leases, as Vault's
-//! clients know them.
+//! HTTP routes for token roles (`auth/token/roles/…`), token tuning (`sys/auth/token/tune`), and
+//! the token and lease tidy endpoints.
 
 use prost_types::Duration;
 use serde_json::json;
@@ -19,14 +19,15 @@ use crate::error::Error;
 
 const ROLE: &str = "/v1/auth/token/roles/{role}";
 const TUNE: &str = "/v1/sys/auth/token/tune";
-/// The same as the command lines of Vault and OpenBao call it.
+/// The path that the Vault and OpenBao CLIs use for [`TUNE`].
 const TUNE_AS_MOUNT: &str = "/v1/sys/mounts/auth/token/tune";
 
 fn name(input: &Input) -> String {
     input.capture().unwrap_or_default().to_owned()
 }
 
-/// Names: a list, or one text with commas between them. `None`: there is no such field.
+/// Takes a list of strings, given as an array or a comma-separated string; `None` if the field is
+/// absent.
 pub(super) fn texts(fields: &mut Fields, field: &'static str) -> Result<Option<v1::Texts>, Error> {
     let Some(texts) = fields.given_texts(field)? else {
         return Ok(None);
@@ -41,7 +42,7 @@ pub(super) fn texts(fields: &mut Fields, field: &'static str) -> Result<Option<v
     }))
 }
 
-/// A time under its name or the one that it had before.
+/// Takes a duration from `field`, or else from its legacy name.
 fn time(
     fields: &mut Fields,
     field: &'static str,
@@ -80,7 +81,7 @@ impl HttpCall for v1::WriteTokenRoleRequest {
     }
 }
 
-/// Which tokens are asked for.
+/// Parses a `token_type` value.
 pub(super) fn role_token_type(text: &str) -> Result<Kind, Error> {
     Ok(match text {
         "" => Kind::Unspecified,
@@ -95,7 +96,7 @@ pub(super) fn role_token_type(text: &str) -> Result<Kind, Error> {
     })
 }
 
-/// The same the other way.
+/// Formats a `token_type` value.
 pub(super) fn token_type(number: i32) -> &'static str {
     match Kind::try_from(number) {
         Ok(Kind::Service) => "service",
@@ -125,7 +126,7 @@ impl HttpCall for v1::ReadTokenRoleRequest {
             "path_suffix": role.path_suffix,
             "token_period": seconds(role.period.as_ref()),
             "token_explicit_max_ttl": seconds(role.explicit_max_ttl.as_ref()),
-            // As they were called before.
+            // The legacy field names.
             "period": seconds(role.period.as_ref()),
             "explicit_max_ttl": seconds(role.explicit_max_ttl.as_ref()),
             "token_num_uses": role.num_uses.unwrap_or(0),
@@ -168,7 +169,7 @@ impl HttpCall for v1::TuneTokensRequest {
     const UNSUPPORTED: &'static [Unsupported] = unsupported::TUNE_TOKENS;
 
     fn from_http(input: &mut Input) -> Result<Self, Error> {
-        // "system" is how Vault and OpenBao say 0.
+        // In Vault and OpenBao, "system" means 0.
         let mut lifetime = |field| match input.fields.take_text(field, "system") {
             true => Ok(Some(Duration::default())),
             false => input.fields.duration(field),

@@ -1,11 +1,11 @@
-//! Values as Vault and OpenBao write them in JSON.
+//! Converts values to the JSON forms that Vault and OpenBao use.
 
-/// Seconds of a duration on the wire; 0 if there is none, as Vault and OpenBao write "without end".
+/// Returns a duration in seconds, or 0 if it is absent, which means no expiry in Vault and OpenBao.
 pub fn seconds(duration: Option<&prost_types::Duration>) -> i64 {
     duration.map_or(0, |duration| duration.seconds)
 }
 
-/// A list that Vault and OpenBao leave `null` when it is empty, or an object.
+/// Replaces an empty array or object with `null`, as Vault and OpenBao do.
 pub fn null_if_empty(value: serde_json::Value) -> serde_json::Value {
     let is_empty = match &value {
         serde_json::Value::Object(map) => map.is_empty(),
@@ -19,12 +19,12 @@ pub fn null_if_empty(value: serde_json::Value) -> serde_json::Value {
     }
 }
 
-/// A time as text, or `null`.
+/// Returns a timestamp as an RFC 3339 string, or `null`.
 pub fn time(at: Option<&prost_types::Timestamp>) -> serde_json::Value {
     at.map_or(serde_json::Value::Null, |at| at.to_string().into())
 }
 
-/// Uses left, as Vault and OpenBao write them: 0 is unlimited, -1 the last use while it is served.
+/// Encodes the remaining uses as Vault and OpenBao do: 0 for unlimited, and -1 during the last use.
 pub fn num_uses(uses: Option<u32>) -> i64 {
     match uses {
         None => 0,

@@ -1,5 +1,5 @@
-//! `sys/wrapping/…`: WrappingService as Vault's clients know it; and how an answer is told to who unwraps it,
-//! when its own request is gone.
+//! HTTP routes of `WrappingService` (`sys/wrapping/…`), and the rendering of responses into the
+//! JSON that is stored for unwrapping.
 
 use bytes::Bytes;
 use serde_json::json;
@@ -17,9 +17,10 @@ use crate::{
     pipeline::wrap::{RenderedResponse, ResponseToRender, not_wrapped},
 };
 
-/// Renders an answer as the path of its call does, or for a call that has no such path, another one of its own.
+/// Renders a response for wrapping, in the format of its call's HTTP route. If no route matches the
+/// call's path, uses the call's first route.
 pub fn render(response: ResponseToRender<'_>) -> Result<Option<RenderedResponse>, Error> {
-    // Over HTTP it is a write on the path of a mount.
+    // Over HTTP, a login is a write to a mount path, so it has no route of its own.
     if response.method == v1::LoginRequest::METHOD {
         let answer: v1::LoginResponse = response.answer.into_message()?;
         let auth = answer.auth.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Fields as Vault and OpenBao read them.
+//! Tests that fields are parsed as in Vault and OpenBao.
 
 use super::*;
 

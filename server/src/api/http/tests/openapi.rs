@@ -10,7 +10,7 @@ const TABLE: &str = include_str!("openapi_fields.txt");
 const VALUE: &str = "other";
 const LEASE_ID: &str = "a/2lhnfM1tfFDMEutaKuMBSUBK";
 
-/// Where the table has each backend mounted, with its kind, type and version.
+/// The mount path of each backend in the table, with its kind, type and version.
 const MOUNTS: [(&str, Kind, &str, Option<u32>); 13] = [
     ("auth/approle/", Kind::Auth, "approle", None),
     ("auth/aws/", Kind::Auth, "aws", None),
@@ -84,7 +84,7 @@ fn send_to_route(method: &str, pattern: &str, field: &str, value: Value) -> Outc
     warnings.map_err(|error| error.message)
 }
 
-/// Returns how an endpoint treats a field, in the words of the table.
+/// Returns how an endpoint treats a field: "implemented", "ignored" or "rejected".
 fn treatment(endpoint: &str, field: &str, expected: &str) -> String {
     let (method, path) = endpoint.split_once(' ').unwrap();
     let mounted = MOUNTS.iter().find_map(|(at, kind, name, version)| {

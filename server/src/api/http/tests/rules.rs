@@ -1,4 +1,5 @@
-//! Rules on parameters, over gRPC and HTTP: what a client sent and what was made of it.
+//! Tests policy parameter constraints over gRPC and HTTP. They apply both to the fields that a
+//! client sent and to the parsed call.
 
 use proptest::prelude::*;
 use prost::Message;
@@ -13,7 +14,7 @@ use crate::{
     pipeline::CallParameters,
 };
 
-/// Whether a rule lets something pass that is sent with these parameters.
+/// Returns whether a rule allows a request with these parameters.
 fn passes(rule: &str, parameters: &Parameters<'_>) -> bool {
     let text = format!(r#"path "x" {{ capabilities = ["update"] {rule} }}"#);
     let policy = policy::parse(&text).unwrap_or_else(|error| panic!("{rule}: {error}"));
@@ -22,7 +23,8 @@ fn passes(rule: &str, parameters: &Parameters<'_>) -> bool {
     decision.allowed()
 }
 
-/// Whether a rule lets a body pass, and the call that is made of it by itself, as over gRPC.
+/// Returns whether a rule allows a body over HTTP, and whether it allows the parsed call alone, as
+/// over gRPC.
 fn judged<C: HttpCall>(rule: &str, body: &str) -> (bool, bool) {
     let pattern = C::ROUTES[0].pattern;
     let call: C =
@@ -35,9 +37,9 @@ fn judged<C: HttpCall>(rule: &str, body: &str) -> (bool, bool) {
     )
 }
 
-/// Rule and body, before them whether it passes (`+`) over HTTP, then over gRPC. Over HTTP OpenBao does the
-/// same, but for the lines marked `!`: with us a number is the same however it is written, and what is
-/// denied is denied in every spelling and under every name.
+/// Each row has the expected result over HTTP and over gRPC (`+` for allowed), a rule and a body.
+/// The HTTP results match OpenBao's except in rows marked `!`: Tenure compares numbers by value,
+/// and a denied value is denied in every spelling and under every field alias.
 const CREATE: &str = r#"
     ++  allowed_parameters = { ttl = ["8h"] } | {"ttl":"8h"}
     --  denied_parameters = { ttl = ["8h"] } | {"ttl":"8h"}
@@ -121,7 +123,7 @@ fn rules_judge_what_is_sent_and_what_is_made_of_it() {
     check::<v1::MountRequest>(MOUNT);
 }
 
-/// All ways to write so many seconds that a client may take.
+/// Returns the ways in which a client may write this number of seconds.
 fn spellings(seconds: u32) -> Vec<String> {
     let mut all = vec![
         seconds.to_string(),
@@ -145,8 +147,8 @@ fn spellings(seconds: u32) -> Vec<String> {
 }
 
 proptest! {
-    /// Whatever spelling the rule and the client choose, and under which name the client sends it, a time
-    /// that is denied doesn't pass, and another one does. What is allowed in a spelling passes in that.
+    /// A denied duration is rejected, and a different one is allowed, regardless of its spelling
+    /// and field name. An allowed spelling is accepted as written.
     #[test]
     fn no_spelling_leads_around_a_rule(
         seconds in prop_oneof![1..100_000u32, (1..48u32).prop_map(|hours| hours * 3600)],
@@ -167,8 +169,8 @@ proptest! {
     }
 }
 
-/// What rules don't see of the calls: parts of their paths, and how their answers are given. Everything
-/// else that stands in a message they do see: whoever adds a call or a field finds it judged.
+/// The fields that parameter constraints do not see, because they are part of the path or only
+/// control how the response is returned. All other fields, including new ones, are checked.
 const UNSEEN: &str = "
     CreateTokenRequest request_id role orphan
     ListAccessorsRequest page_size page_token
@@ -222,7 +224,7 @@ const UNSEEN: &str = "
     ListVersionsRequest page_size page_token
 ";
 
-/// Something that isn't nothing.
+/// Returns a non-default value of the given type.
 fn anything(kind: &Kind) -> Value {
     match kind {
         Kind::Bool => Value::Bool(true),
@@ -253,7 +255,7 @@ fn set(field: &prost_reflect::FieldDescriptor) -> Value {
     }
 }
 
-/// The fields of a call that a rule which denies everything doesn't see.
+/// Returns the fields of a call that a rule denying all parameters does not catch.
 fn unseen(pool: &DescriptorPool, message: &str, method: Serving) -> Option<String> {
     let Serving::Call(read) = method else {
         return None;
