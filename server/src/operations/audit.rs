@@ -1,4 +1,5 @@
-//! AuditService. Devices are a node's own: what is done with them is done on the node that is asked.
+//! `AuditService` calls. Audit devices are local to a node, so device calls run on the node that
+//! receives them.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! AuthService: logins. What one takes, the auth method at its path knows. And those who are locked because
-//! too many have failed.
+//! `AuthService` calls: logins, whose fields each auth method defines, and user lockout.
 
 use tenure_backends::{ManageLockedUsers, Page, Target, Verb, locked_users, unlock_user};
 use tenure_core::{mount::UseSecrets, token::Permit};
@@ -27,7 +26,7 @@ impl Call for v1::LoginRequest {
         Some(&self.data)
     }
 
-    /// It never asks for a token: what needs one is no login, and is not done here.
+    /// A login never uses a token. A path that requires one is not a login path and is rejected.
     fn plan_unauthenticated(
         &self,
         scope: &UnauthenticatedScope<'_>,
@@ -112,6 +111,6 @@ fn path(call: &v1::LoginRequest) -> String {
 }
 
 fn no_login() -> Error {
-    let message = "path: nobody can log in there: is the auth method enabled?";
+    let message = "path: not a login path; check that the auth method is enabled";
     Error::new(Code::NotFound, "NOT_FOUND", message)
 }

@@ -1,4 +1,5 @@
-//! What BackupService asks of policies. The files themselves are streams.
+//! Authorization for `BackupService`, and `ResumeExpiration`. The snapshot data itself is streamed
+//! by `crate::backup`.
 
 use tenure_core::{
     state::ExpirationHolds,
@@ -61,7 +62,7 @@ impl Call for v1::ResumeExpirationRequest {
 
     fn effect<'a>(&'a self, _on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            tracing::warn!("expiration goes on after a restore");
+            tracing::warn!("expiration resumed after a restore");
             Ok(None)
         }))
     }

@@ -1,4 +1,5 @@
-//! ClusterService. What each asks of policies, `core::token::Administer` says; Join is of a node that belongs to no cluster.
+//! `ClusterService` calls. `Administer` defines the permissions that they need. `Join` needs none,
+//! because it runs on an uninitialized node.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -26,11 +27,11 @@ use crate::{
     state::StateView,
 };
 
-/// Lifetime of a join token for which none was asked.
+/// The default TTL of a join token.
 const JOIN_TOKEN_TTL_DEFAULT: Duration = Duration::from_secs(15 * 60);
-/// The longest lifetime of a join token.
+/// The maximum TTL of a join token.
 const JOIN_TOKEN_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Most addresses that one join tries.
+/// The maximum number of addresses that one join tries.
 const JOIN_ADDRESSES_MAX: usize = 16;
 
 impl UnauthenticatedCall for v1::JoinRequest {
@@ -48,7 +49,8 @@ impl UnauthenticatedCall for v1::JoinRequest {
         let fits = (1..=JOIN_ADDRESSES_MAX).contains(&addresses.len())
             && addresses.iter().all(|a| (3..=255).contains(&a.len()));
         if !fits {
-            let message = format!("peer_addresses: 1 to {JOIN_ADDRESSES_MAX} of host:port");
+            let message = format!("peer_addresses: must have 1 to {JOIN_ADDRESSES_MAX} addresses of the form \
+                 host:port");
             return Err(Error::invalid_argument(message));
         }
         if self.join_token.is_empty() {
@@ -77,7 +79,7 @@ impl Call for v1::ListVersionsRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let row = permit.context().view.get::<RunVersions>(&())?;
         let runs = row.map(|row| row.value).unwrap_or_default();
-        // None is ever taken away: the token counts those of the pages before.
+        // Versions are never removed, so the page token is simply an offset.
         let count = |token: &[u8]| std::str::from_utf8(token).ok()?.parse().ok();
         let start: usize = page_start(&self.page_token, count)?.unwrap_or(0);
         let end = start.saturating_add(page_rows(self.page_size));
@@ -108,7 +110,7 @@ impl Call for v1::GetMetricsRequest {
     fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
             let text = on.instance.metrics.edge.encode();
-            let text = text.map_err(|_| Error::internal("the metrics can't be written"))?;
+            let text = text.map_err(|_| Error::internal("failed to encode the metrics"))?;
             Ok(Some(v1::GetMetricsResponse { text }))
         }))
     }
@@ -126,7 +128,7 @@ impl Call for v1::GetClusterStatusRequest {
             Ok(v1::ClusterLook::Health) => Administer::ShowHealth,
             Ok(v1::ClusterLook::Watch) => Administer::ShowWatch,
             Ok(v1::ClusterLook::Version) => Administer::ShowClusterVersion,
-            Err(_) => return Err(Error::invalid_argument("look: unknown")),
+            Err(_) => return Err(Error::invalid_argument("look: unknown value")),
         })
     }
 
@@ -198,7 +200,7 @@ impl Call for v1::CreateJoinTokenRequest {
                 Some(asked) => Duration::from_secs(asked.as_seconds()),
             };
             if ttl > JOIN_TOKEN_TTL_MAX {
-                return Err(Error::invalid_argument("ttl: at most 24 hours"));
+                return Err(Error::invalid_argument("ttl: must be at most 24 hours"));
             }
             let now = on.instance.state.node.cluster_time_ms();
             let token = on
@@ -234,7 +236,7 @@ impl Call for v1::RemovePeerRequest {
                 .status()
                 .ok_or_else(Error::not_initialized)?;
             let id = match &self.peer {
-                None => return Err(Error::invalid_argument("peer: missing")),
+                None => return Err(Error::invalid_argument("peer: is required")),
                 Some(Peer::NodeId(id)) => Some(*id),
                 Some(Peer::Name(name)) => status
                     .members
@@ -265,7 +267,7 @@ fn remove_error(error: &RemoveError) -> Error {
     };
     let mut refusal = Error::new(code, reason, error.to_string());
     if let RemoveError::Failed(_) = error {
-        // The first of two steps may be committed.
+        // Removal takes two steps, and the first may have been committed.
         refusal.applied = Applied::Maybe;
     }
     refusal
@@ -281,7 +283,7 @@ impl Call for v1::StepDownRequest {
 
     fn effect<'a>(&'a self, on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         Some(Box::pin(async move {
-            // Nobody is there to hand over to, and nobody waits for it.
+            // A single-node cluster has no other node to transfer leadership to.
             if on
                 .instance
                 .state
@@ -291,7 +293,7 @@ impl Call for v1::StepDownRequest {
             {
                 return Ok(None);
             }
-            // A task of its own: a hand-over isn't broken off when its caller goes.
+            // A separate task finishes the transfer even if the caller disconnects.
             let node = on.instance.state.node.clone();
             let handed = tokio::spawn(async move { node.hand_over(None).await });
             let handed = handed.await.unwrap_or(Err(HandOverError::Failed));

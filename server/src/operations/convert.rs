@@ -1,4 +1,4 @@
-//! Between the wire's types and the domain's. Checks what the types can't hold.
+//! Conversions between protobuf and domain types, with the validation that the protobuf types lack.
 
 use prost_types::{Duration, Timestamp};
 use tenure_core::types::{
@@ -8,15 +8,15 @@ use tenure_core::types::{
 
 use crate::error::Error;
 
-/// A duration of a request: absent and zero mean the default; a part of a second is lost.
+/// Converts a request's duration to whole seconds. An absent or zero duration means the default.
 pub fn ttl(field: &str, duration: Option<&Duration>) -> Result<TtlRequest, Error> {
     let Some(duration) = duration else {
         return Ok(TtlRequest::Default);
     };
     if duration.nanos < 0 || duration.nanos > 999_999_999 {
-        return Err(Error::invalid_argument(format!("{field}: not a duration")));
+        return Err(Error::invalid_argument(format!("{field}: invalid duration")));
     }
-    // Less than a second is not nothing: it becomes one second.
+    // Round a positive sub-second duration up, because zero would mean the default.
     let seconds = match (duration.seconds, duration.nanos) {
         (0, nanos) if nanos > 0 => 1,
         (seconds, _) => seconds,
@@ -26,7 +26,7 @@ pub fn ttl(field: &str, duration: Option<&Duration>) -> Result<TtlRequest, Error
     Ok(TtlRequest::from(ttl))
 }
 
-/// Rows of a page: 0 leaves it to us.
+/// Returns the effective page size. 0 selects the default.
 pub fn page_rows(asked: u32) -> usize {
     match asked {
         0 => PAGE_ROWS_DEFAULT,
@@ -34,13 +34,14 @@ pub fn page_rows(asked: u32) -> usize {
     }
 }
 
-/// The size of a page that has so many rows at most, whatever is asked for.
+/// Returns the effective page size, capped at `rows`.
 pub fn at_most(asked: u32, rows: u32) -> u32 {
     let asked = u32::try_from(page_rows(asked)).unwrap_or(u32::MAX);
     asked.min(rows)
 }
 
-/// Where a page begins: after the key that a token of ours names; empty for the first one.
+/// Decodes a page token into the key after which the page starts. Returns `None` for the first
+/// page.
 pub fn page_start<K>(token: &str, key: fn(&[u8]) -> Option<K>) -> Result<Option<K>, Error> {
     if token.is_empty() {
         return Ok(None);
@@ -49,15 +50,15 @@ pub fn page_start<K>(token: &str, key: fn(&[u8]) -> Option<K>) -> Result<Option<
     bytes
         .and_then(|bytes| key(&bytes))
         .map(Some)
-        .ok_or_else(|| Error::invalid_argument("page_token: not one of ours"))
+        .ok_or_else(|| Error::invalid_argument("page_token: invalid page token"))
 }
 
-/// The token of the page after this key; empty after the last one.
+/// Encodes the token for the page after this key. It is empty if there are no more pages.
 pub fn page_token(after: Option<&[u8]>) -> String {
     after.map_or_else(String::new, hex::encode)
 }
 
-/// A lifetime on the wire.
+/// Converts a TTL to a protobuf duration.
 pub fn duration(ttl: Ttl) -> Duration {
     Duration {
         seconds: i64::try_from(ttl.as_seconds()).unwrap_or(i64::MAX),
@@ -65,12 +66,12 @@ pub fn duration(ttl: Ttl) -> Duration {
     }
 }
 
-/// A point in time on the wire.
+/// Converts a time to a protobuf timestamp.
 pub fn timestamp(at: UnixMillis) -> Timestamp {
     let ms = at.get();
     Timestamp {
         seconds: i64::try_from(ms / 1_000).unwrap_or(i64::MAX),
-        // Below a thousand million by construction.
+        // Always below one billion, so the conversion cannot fail.
         nanos: i32::try_from(ms % 1_000 * 1_000_000).unwrap_or(0),
     }
 }

@@ -1,5 +1,5 @@
-//! KeyService. What each call asks of policies, `core::token::Administer` says; a listener may take
-//! those of a quorum from callers without a token, too.
+//! `KeyService` calls. `Administer` defines the permissions that they need. A listener may also
+//! allow rekey and generate-root calls without a token.
 
 use tenure_core::{
     barrier::shamir::Share,
@@ -95,7 +95,7 @@ impl Call for v1::WriteRotationConfigRequest {
         Ok(WriteRotationConfig {
             enabled: self.enabled,
             max_operations: self.max_operations,
-            // A zero that was given says something else than nothing.
+            // An explicit zero disables the interval, while an absent one keeps the current value.
             interval: self.interval.map(|_| interval.asked().unwrap_or(Ttl::ZERO)),
         })
     }
@@ -161,15 +161,15 @@ fn target(number: i32) -> Result<Shares, Error> {
     match v1::RekeyTarget::try_from(number) {
         Ok(v1::RekeyTarget::Unspecified | v1::RekeyTarget::Root) => Ok(Shares::Root),
         Ok(v1::RekeyTarget::Recovery) => Ok(Shares::Recovery),
-        Err(_) => Err(Error::invalid_argument("target: not a known one")),
+        Err(_) => Err(Error::invalid_argument("target: unknown value")),
     }
 }
 
 fn count(field: &str, number: u32) -> Result<u8, Error> {
-    u8::try_from(number).map_err(|_| Error::invalid_argument(format!("{field}: at most 255")))
+    u8::try_from(number).map_err(|_| Error::invalid_argument(format!("{field}: must be at most 255")))
 }
 
-/// Some share: which length it must have, the attempt knows.
+/// Wraps the bytes of a key share. The attempt validates their length.
 fn share(bytes: &[u8]) -> Share {
     Secret::new(bytes.to_vec())
 }
@@ -210,8 +210,8 @@ fn root_status(status: GenerateRootStatus) -> Option<v1::GenerateRootStatus> {
     })
 }
 
-/// A call of a quorum: permitted by the policies of a token or by the listener, then acted on by
-/// the active node.
+/// Implements a rekey or generate-root call. A token's policies or the listener authorize it, and
+/// the active node executes it.
 macro_rules! of_quorum {
     (
         $request:ident -> $answer:ident, $unauthenticated:ident, $ration:expr,

@@ -1,4 +1,4 @@
-//! LeaseService.
+//! `LeaseService` unary calls.
 
 use std::collections::BTreeMap;
 
@@ -179,7 +179,7 @@ impl Call for v1::RevokePrefixRequest {
     ) -> Result<Planned<Self::Answer>, Error> {
         let plan = lease::revoke_prefix(permit, &mut SystemRandom)?;
         if self.force || !self.no_wait {
-            // Without `sudo` only the caller's own have ended.
+            // Without `sudo`, only the caller's own leases were revoked.
             let owner = (!permit.has_sudo()).then(|| *permit.caller().entry().hash());
             let path = permit.action().prefix().segments();
             wait_for_end(scope, path, owner, self.force)?;
@@ -230,8 +230,8 @@ impl Call for v1::ListLeasesRequest {
         })
     }
 
-    /// As a whole one level is listed: leases that lie in one folder follow each other, and one of
-    /// them is enough to show it.
+    /// A full list shows one level. Leases in the same directory are adjacent, and one of them is
+    /// enough to represent it.
     fn reduce(&self, page: &mut Self::Answer) {
         if !self.irrevocable {
             (page.leases).dedup_by_key(|lease| child(&self.prefix, &lease.lease_id));
@@ -300,7 +300,7 @@ impl Call for v1::CountLeasesRequest {
             Ok(v1::CountLeasesBy::Token) => Some(CountBy::Token),
             Ok(v1::CountLeasesBy::Path) => Some(CountBy::Path),
             Ok(v1::CountLeasesBy::Role) => Some(CountBy::Role),
-            Err(_) => return Err(Error::invalid_argument("by: unknown")),
+            Err(_) => return Err(Error::invalid_argument("by: unknown value")),
         };
         let after = page_start(&self.page_token, NameChain::from_slice)?;
         let counted = lease::count(permit, after.as_ref(), by)?;
@@ -338,7 +338,7 @@ impl Call for v1::CountLeasesRequest {
                 Err(at) => answer.groups.insert(at, group),
             }
         }
-        // Without groups a count is one row, however much it counts.
+        // Without groups, the response counts as one row.
         answer.groups.len().max(1)
     }
 }
@@ -351,7 +351,8 @@ fn own_leases_warning(own_leases_only: bool, done: &str) -> Vec<String> {
     }))
 }
 
-/// If leases under a path are on credentials in other systems, the call waits until what it ends is gone there, too.
+/// Makes the call wait until any external credentials that it revokes under `path` have been
+/// revoked in the external system too.
 fn wait_for_end<'n>(
     scope: &Scope<'_>,
     path: impl Iterator<Item = &'n str>,
@@ -417,7 +418,8 @@ fn irrevocable_token(next: Option<&QueuedCredential>) -> String {
     page_token(key.as_deref())
 }
 
-/// What lies directly under a prefix on the way to `id`; folders end in a slash. No prefix: "".
+/// Returns the direct child of `prefix` on the path to `id`, with a trailing slash if it is a
+/// directory. `prefix` may be empty.
 pub fn child(prefix: &str, id: &str) -> Option<String> {
     let below = match prefix {
         "" => id,
@@ -467,7 +469,7 @@ fn path(field: &str, text: &str) -> Result<Path, Error> {
     Path::parse(text).map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
 
-/// Empty: everything.
+/// Parses a lease prefix. An empty string matches everything.
 pub(super) fn prefix(text: &str) -> Result<Option<Path>, Error> {
     match text {
         "" => Ok(None),
@@ -475,7 +477,7 @@ pub(super) fn prefix(text: &str) -> Result<Option<Path>, Error> {
     }
 }
 
-/// Empty where there is none, or it isn't shown.
+/// Returns the accessor, or an empty string if it is absent or hidden.
 fn accessor(accessor: Option<Accessor>) -> String {
     accessor.map_or_else(String::new, |accessor| accessor.as_str().to_owned())
 }

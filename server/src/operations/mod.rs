@@ -1,8 +1,9 @@
-//! The calls of the core, one file a service: what is asked of policies, what is planned, what it does on this
-//! node. What the contract says of them (names, answers, which there are) is generated from it.
+//! The pipeline calls, with one file per gRPC service. Each call defines the permission that it
+//! needs, the transaction that it plans, and its effects on the node. Method names, response types
+//! and the list of calls are generated from the proto definitions.
 
-/// The pages of a plain list, for `Call`: which is the next one, how its rows come to those before, and
-/// the name that a row is listed by.
+/// Implements the pagination methods of `Call` for a simple list. `$rows` is the response's list
+/// field, and `$name` returns the name of a row.
 macro_rules! pages_of {
     ($rows:ident, $name:expr) => {
         const IS_LIST: bool = true;
@@ -78,21 +79,21 @@ use crate::{
     pipeline::{Answer, AnyCall, Call},
 };
 
-/// How a method of the contract is served.
+/// How a gRPC method is served.
 #[derive(Clone, Copy)]
 pub enum Method {
-    /// By the pipeline: this reads the message.
+    /// Through the pipeline. The function decodes the request.
     Call(fn(Bytes) -> Result<Box<dyn AnyCall>, DecodeError>),
-    /// By this node, for everybody, sealed or not.
+    /// Directly by this node, without a token, even while it is sealed.
     Open(fn(&Instance, Bytes, Option<SocketAddr>) -> Opened<'_>),
 }
 
-/// What a sealed node answers, too, under way.
+/// The pending response of an unauthenticated call.
 pub type Opened<'a> = BoxFuture<'a, Result<Answer, Error>>;
 
-/// A request that a method takes.
+/// A request type that has a handler.
 pub trait Served: Rpc {
-    /// How it is served.
+    /// Returns the handler.
     fn method() -> Method;
 }
 
@@ -102,9 +103,9 @@ impl<C: Call> Served for C {
     }
 }
 
-/// A request that needs no token, and is answered by a node that is sealed, too.
+/// A request that needs no token and that a sealed node also serves.
 pub trait UnauthenticatedCall: Rpc {
-    /// Answers it; `remote` is where it comes from.
+    /// Executes the request. `remote` is the client's address.
     fn answer(
         self,
         on: &Instance,
@@ -112,7 +113,7 @@ pub trait UnauthenticatedCall: Rpc {
     ) -> impl Future<Output = Result<Self::Answer, Error>> + Send;
 }
 
-/// Serves a request that needs no token.
+/// Decodes and executes a request that needs no token.
 fn open<C: UnauthenticatedCall>(
     on: &Instance,
     body: Bytes,
@@ -120,7 +121,7 @@ fn open<C: UnauthenticatedCall>(
 ) -> Opened<'_> {
     Box::pin(async move {
         let call =
-            C::decode(body).map_err(|_| Error::invalid_argument("the message can't be decoded"))?;
+            C::decode(body).map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
         call.answer(on, remote).await.map(Answer::new)
     })
 }
@@ -142,22 +143,23 @@ open_calls!(
     JoinRequest
 );
 
-/// The methods of these requests.
+/// Pairs each request's method path with its handler.
 macro_rules! methods_of {
     ($($request:ty,)*) => {
         [$((<$request as Rpc>::METHOD, <$request as Served>::method())),*]
     };
 }
 
-/// The method of this path that clients call, unless it is a stream.
+/// Returns the handler of a public unary method.
 pub fn method(path: &str) -> Option<Method> {
     static METHODS: LazyLock<HashMap<&str, Method>> =
         LazyLock::new(|| tenure_proto::unary_requests!(methods_of).into());
     METHODS.get(path).copied()
 }
 
-/// The method of this path that standbys pass on. Beyond what clients call, that is each message of a
-/// KeepAlive, what opens a file, and what can't be a call: none of them is open to clients under this name.
+/// Returns the handler of a forwarded method. Besides the public unary methods, standbys forward
+/// `KeepAlive` messages, the authorization of a snapshot, and rejected requests. Clients cannot
+/// call those as unary methods.
 pub fn forwarded_method(path: &str) -> Option<Method> {
     let others = methods_of!(v1::KeepAliveRequest, v1::SaveSnapshotRequest, Refused,);
     let other = others.into_iter().find(|(name, _)| *name == path);
@@ -168,15 +170,15 @@ pub fn forwarded_method(path: &str) -> Option<Method> {
 mod tests {
     use super::*;
 
-    /// Nobody gets around a rate limit by a message that names nothing, or a duration that is none.
+    /// An empty or invalid request must still have a path, or it would bypass rate limits.
     #[test]
     fn what_cannot_be_read_is_counted_all_the_same() {
-        // A duration below zero, in each of the first fields.
+        // An invalid duration in each of the first few fields.
         let wrong: Vec<u8> = (2..8)
             .flat_map(|field| [field << 3 | 2, 2, 8, 0x7f])
             .collect();
         for (name, method) in tenure_proto::unary_requests!(methods_of) {
-            // Where these count, their path says, whatever it is.
+            // These calls are limited by their `path` field, whatever it contains.
             if name.contains("SecretsService") {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! MountService.
+//! `MountService` calls.
 
 use std::{collections::BTreeMap, num::NonZeroU32};
 
@@ -109,7 +109,7 @@ impl Call for v1::UnmountRequest {
         }
         let warnings = match plan.response {
             true => Vec::new(),
-            false => vec!["nothing was mounted there".to_owned()],
+            false => vec!["nothing is mounted at this path".to_owned()],
         };
         Ok(Planned {
             txn: plan.txn,
@@ -195,7 +195,7 @@ impl Call for v1::ListMountsRequest {
             Ok(v1::MountListing::Unspecified) => ManageMounts::List,
             Ok(v1::MountListing::Auth) => ManageMounts::ListAuth,
             Ok(v1::MountListing::Visible) => ManageMounts::ListVisible,
-            Err(_) => return Err(Error::invalid_argument("listing: unknown")),
+            Err(_) => return Err(Error::invalid_argument("listing: unknown value")),
         })
     }
 
@@ -204,7 +204,7 @@ impl Call for v1::ListMountsRequest {
         permit: &Permit<'_, ManageMounts>,
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
-        // As many looks at the policies as there are mounts.
+        // This evaluates the policies once per mount, which can take a while.
         let mounts = run_blocking(|| mount::list(permit))?;
         Ok(Planned::answer(v1::ListMountsResponse {
             mounts: mounts.into_iter().map(info).collect(),
@@ -219,17 +219,17 @@ impl Call for v1::GetMountRequest {
     fn action(&self) -> Result<ManageMounts, Error> {
         if !self.uuid.is_empty() {
             let id = MountId::parse(&self.uuid);
-            let id = id.ok_or_else(|| Error::invalid_argument("uuid: not one"))?;
+            let id = id.ok_or_else(|| Error::invalid_argument("uuid: invalid mount UUID"))?;
             return Ok(ManageMounts::ReadMove(id));
         }
         match v1::MountLook::try_from(self.look) {
-            // Any path may be asked for, and that of a secret is longer than a mount's.
+            // This may be a secret's path, which can be longer than a mount path.
             Ok(v1::MountLook::Unspecified) => {
                 logical(&self.path).map(|path| ManageMounts::Show(path, None))
             }
             Ok(v1::MountLook::Mount) => path("path", &self.path).map(ManageMounts::Read),
             Ok(v1::MountLook::Tuning) => path("path", &self.path).map(ManageMounts::ReadTuning),
-            Err(_) => Err(Error::invalid_argument("look: unknown")),
+            Err(_) => Err(Error::invalid_argument("look: unknown value")),
         }
     }
 
@@ -276,7 +276,7 @@ impl Call for v1::GetPathHelpRequest {
     }
 }
 
-/// Whether the caller may look at a mount: the one that answers for a path is found first.
+/// Authorizes reading a mount. A lookup by path first resolves the mount that serves the path.
 fn authorize_look<'a>(
     action: ManageMounts,
     scope: &Scope<'a>,
@@ -288,7 +288,7 @@ fn authorize_look<'a>(
     Ok(authorize(scope.context, scope.caller, action)?)
 }
 
-/// A mount's path may be given with "/" at its end.
+/// Strips the optional trailing slash of a mount path.
 fn trimmed(text: &str) -> &str {
     text.strip_suffix('/').unwrap_or(text)
 }
@@ -302,12 +302,12 @@ fn logical(text: &str) -> Result<Path, Error> {
     path.map_err(|error| Error::invalid_argument(format!("path: {error}")))
 }
 
-/// Zero and nothing: the system's.
+/// Converts a mount TTL. Absent and zero both mean the system default.
 fn lifetime(field: &str, asked: Option<&Duration>) -> Result<Option<Ttl>, Error> {
     Ok(ttl(field, asked)?.asked())
 }
 
-/// The same where what isn't given stays.
+/// Converts a mount TTL for an update. The outer `None` keeps the current value.
 fn given(field: &str, duration: &Option<Duration>) -> Result<Option<Option<Ttl>>, Error> {
     let asked = duration.as_ref();
     asked.map(|asked| lifetime(field, Some(asked))).transpose()
@@ -342,7 +342,8 @@ fn lockout(lockout: UserLockout) -> v1::UserLockoutConfig {
     }
 }
 
-/// The backend that is asked for, and the options that select it. Its version may be a part of the type.
+/// Returns the requested backend and its options. A version suffix on the type, as in `kv-v2`,
+/// becomes the `version` option.
 fn backend(
     kind: Kind,
     asked: &v1::MountRequest,
@@ -358,7 +359,7 @@ fn backend(
             .insert("version".to_owned(), version.to_owned())
             .is_some_and(|old| old != version)
     {
-        let message = "options: another version than the type's";
+        let message = "options: the version conflicts with the version in the mount type";
         return Err(Error::invalid_argument(message));
     }
     tenure_backends::check_mount(kind, name, &options)?;

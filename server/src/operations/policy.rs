@@ -1,4 +1,4 @@
-//! PolicyService.
+//! `PolicyService` calls.
 
 use tenure_core::{
     barrier::NameHash,

@@ -1,4 +1,4 @@
-//! QuotaService.
+//! `QuotaService` calls.
 
 use tenure_core::{
     quota::{
@@ -23,7 +23,7 @@ fn name(text: &str) -> Result<Path, Error> {
     Path::parse(text).map_err(|error| Error::invalid_argument(format!("name: {error}")))
 }
 
-/// A name as the key of a page.
+/// Decodes a quota name from a page token.
 fn name_of_page(bytes: &[u8]) -> Option<Path> {
     Path::parse(std::str::from_utf8(bytes).ok()?).ok()
 }

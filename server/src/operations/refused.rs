@@ -1,7 +1,9 @@
-//! A request that is no call: a path that nothing serves, an operation that a path doesn't offer, a
-//! field that can't be read. It is still somebody's request: it goes through the pipeline, so that
-//! a sealed node says that it is sealed, a stranger learns nothing but that it is one, and a
-//! use-limited token pays for it. It changes nothing and never succeeds.
+//! A request that was rejected before it became a call, because of an unknown path, an unsupported
+//! operation or a malformed field.
+//!
+//! It still goes through the pipeline, so that a sealed node reports that it is sealed, an
+//! unauthenticated caller gets only the uniform 403, and a use-limited token spends a use. It
+//! changes nothing and always fails.
 
 use prost::Message;
 use tenure_proto::Rpc;
@@ -14,7 +16,7 @@ use crate::{
     pipeline::{Access, Answer, AnyCall, CallKind, Permitted, Scope},
 };
 
-/// Reasons that it can have: a standby passes it on by name.
+/// The possible error reasons. A standby forwards the reason as a string.
 const REASONS: [&str; 7] = [
     "INVALID_ARGUMENT",
     "NO_ROUTE",
@@ -25,25 +27,25 @@ const REASONS: [&str; 7] = [
     "LEASE_NOT_FOUND",
 ];
 
-/// The request, with what its caller is told once it is known who that is.
+/// A rejected request, with the error to return once the caller has been authenticated.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Refused {
-    /// gRPC code.
+    /// The gRPC status code.
     #[prost(int32, tag = "1")]
     pub code: i32,
     /// One of `REASONS`.
     #[prost(string, tag = "2")]
     pub reason: String,
-    /// For people.
+    /// The human-readable error message.
     #[prost(string, tag = "3")]
     pub message: String,
-    /// Its path, as far as it has one.
+    /// The request's logical path, if it has one.
     #[prost(string, tag = "4")]
     pub path: String,
 }
 
 impl Refused {
-    /// A request that ends with this error.
+    /// Creates a request that fails with `error`.
     pub fn with(error: &Error) -> Self {
         Self {
             code: error.code.into(),
@@ -53,13 +55,13 @@ impl Refused {
         }
     }
 
-    /// Nothing serves this path.
+    /// Creates a request for a path that has no route.
     pub fn no_route() -> Self {
         let message = "no handler for route";
         Self::with(&Error::new(Code::NotFound, "NO_ROUTE", message))
     }
 
-    /// The path offers other operations.
+    /// Creates a request for an operation that the path does not support.
     pub fn unsupported_operation() -> Self {
         let message = "unsupported operation";
         Self::with(&Error::new(

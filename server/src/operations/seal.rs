@@ -1,4 +1,5 @@
-//! SealService. Init, status and unseal are what a sealed node answers; Seal asks policies.
+//! `SealService` calls. A sealed node serves init, status and unseal without a token. `Seal` needs
+//! authorization.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -16,7 +17,7 @@ use crate::{
     seal::{self, InitPlan, address_of},
 };
 
-/// Longer than any share.
+/// An upper bound on the length of a key share.
 const SHARE_BYTES_MAX: usize = 64;
 
 impl UnauthenticatedCall for v1::InitRequest {
@@ -25,7 +26,7 @@ impl UnauthenticatedCall for v1::InitRequest {
         on: &Instance,
         _remote: Option<SocketAddr>,
     ) -> Result<v1::InitResponse, Error> {
-        // A task of its own: what was begun is finished when the caller goes.
+        // A separate task finishes initialization even if the caller disconnects.
         let sealer = Arc::clone(&on.sealer);
         let plan = InitPlan {
             shares: self.secret_shares,
@@ -39,7 +40,7 @@ impl UnauthenticatedCall for v1::InitRequest {
         let made = tokio::spawn(async move { sealer.init(plan).await });
         let made = made
             .await
-            .map_err(|_| Error::internal("init broke off"))??;
+            .map_err(|_| Error::internal("initialization was interrupted"))??;
         let shares: Vec<Vec<u8>> = made.shares.iter().map(|s| s.expose().clone()).collect();
         let root_token = made.root_token.expose().clone();
         let mut answer = v1::InitResponse {
@@ -74,22 +75,22 @@ impl UnauthenticatedCall for v1::UnsealRequest {
     ) -> Result<v1::UnsealResponse, Error> {
         let (share, reset) = (Secret::new(std::mem::take(&mut self.share)), self.reset);
         if share.expose().len() > SHARE_BYTES_MAX {
-            return Err(Error::invalid_argument("share: too long to be one"));
+            return Err(Error::invalid_argument("share: too long to be a key share"));
         }
         let remote = remote.map_or_else(String::new, |address| address.to_string());
         let by = address_of(&remote);
         if !reset {
             on.sealer.wait_for_cluster(by).await?;
         }
-        // Nobody has to show a token here: shares are rationed, as is throwing them away, and few wait
-        // at a time. What changes nothing uses up nothing, and who holds a share isn't held up by those
-        // who make some up.
+        // This call needs no token, so submissions and resets are rate-limited and only a few may
+        // wait at once. A call that changes nothing is not counted, and invalid shares cannot delay
+        // the holders of valid ones.
         let is_holder = !reset && on.sealer.knows_share(&share);
         if on.sealer.takes_shares() {
             on.share_rate.spend(&remote, is_holder)?;
         }
         let turn = on.sealer.turn(is_holder).ok_or_else(|| {
-            let message = "others are unsealing this node";
+            let message = "too many concurrent unseal requests on this node; retry later";
             Error::new(Code::ResourceExhausted, "BUSY", message)
         })?;
         let sealer = Arc::clone(&on.sealer);
@@ -103,7 +104,7 @@ impl UnauthenticatedCall for v1::UnsealRequest {
         });
         let status = opened
             .await
-            .map_err(|_| Error::internal("unsealing broke off"))??;
+            .map_err(|_| Error::internal("unsealing was interrupted"))??;
         let status = Some(on_wire(on, status));
         Ok(v1::UnsealResponse { status })
     }
@@ -126,7 +127,7 @@ impl Call for v1::SealRequest {
             let sealed = tokio::spawn(async move { seal::seal(&node, &keys).await });
             sealed
                 .await
-                .map_err(|_| Error::internal("sealing broke off"))?;
+                .map_err(|_| Error::internal("sealing was interrupted"))?;
             Ok(None)
         }))
     }

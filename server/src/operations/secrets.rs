@@ -1,4 +1,5 @@
-//! SecretsService: the paths of mounts. What a path takes and does, its backend knows.
+//! `SecretsService` calls on logical paths. The mounted backend defines each path's fields and
+//! behaviour.
 
 use tenure_backends::{Login, Page, Planned as Run, Reply, Target, Verb};
 use tenure_core::{
@@ -18,7 +19,8 @@ use crate::{
     random::SystemRandom,
 };
 
-/// What policies are asked where nothing is known of the path but its text.
+/// Returns the action to authorize from the path string alone, before the backend's endpoint is
+/// known.
 pub(super) fn action(path: &str, verb: Verb) -> Result<UseSecrets, Error> {
     let text = match path.strip_suffix('/') {
         Some(folder) if matches!(verb, Verb::List | Verb::Scan) => folder,
@@ -54,7 +56,8 @@ fn run(
     Ok(target.run(permit, page, &mut SystemRandom, scope.answers)?)
 }
 
-/// A call on a path of a mount: where its data is, and what becomes of the reply.
+/// Implements a call on a logical path, given its data, its request ID and the conversion of its
+/// reply.
 macro_rules! on_paths {
     ($($request:ident, $access:ident, $verb:ident, |$call:ident| $data:expr, $id:expr, |$reply:ident| $answer:expr
         $(, { $($complete:tt)* })?;)*) => {$(
@@ -87,7 +90,7 @@ macro_rules! on_paths {
                 Ok(Planned { txn: run.txn, answer: $answer })
             }
 
-            /// To plan it again could ask another system again.
+            /// Only reauthorizes, because planning again could repeat an external call.
             fn still_allowed(&self, scope: &Scope<'_>) -> Result<(), Error> {
                 Call::authorize(self, scope).map(drop)
             }
@@ -135,7 +138,7 @@ fn read(reply: Reply) -> v1::ReadResponse {
     }
 }
 
-/// Who proves to be somebody by writing gets a token.
+/// A write to a login path issues a token.
 impl Call for v1::WriteRequest {
     const ACCESS: Access = Access::Routed;
     type Action = UseSecrets;
@@ -182,7 +185,8 @@ impl Call for v1::WriteRequest {
         answer.data = drawn;
     }
 
-    /// The first try may have made what a repeated one finds.
+    /// The first attempt may have created the entry, so a retry is allowed by the permission for
+    /// either state.
     fn still_allowed(&self, scope: &Scope<'_>) -> Result<(), Error> {
         let (context, caller) = (scope.context, scope.caller);
         let target = Target::find(context, caller, &self.path, Verb::Write, &self.data)?;
@@ -193,7 +197,7 @@ impl Call for v1::WriteRequest {
         let allowed = allowed(context, caller, target.repeated_actions())?;
         match allowed.contains(&true) {
             true => Ok(()),
-            // For the reason.
+            // Authorize again to get the specific denial.
             false => authorize(scope, &self.path, Verb::Write, &self.data).map(drop),
         }
     }
@@ -220,7 +224,8 @@ fn written(reply: Reply) -> v1::WriteResponse {
     }
 }
 
-/// Plans a call without a token; who has proven to be somebody gets one, in the same transaction.
+/// Plans an unauthenticated call. If it is a successful login, issues the token in the same
+/// transaction.
 pub(super) fn log_in(
     scope: &UnauthenticatedScope<'_>,
     target: &Target<'_>,
@@ -249,11 +254,11 @@ pub(super) fn log_in(
             &mut SystemRandom,
         );
         if matches!(made, Err(TokenError::WrongCredentials)) {
-            // The caller isn't told: whoever guesses would learn that the proof was right.
+            // Only log the cause. Returning it would confirm that the credentials were correct.
             tracing::info!(
                 accessor = mount.accessor,
-                "a login with a right proof is refused: its address isn't among those that are allowed, or \
-                 its entity is disabled"
+                "login with valid credentials denied: the client address is not allowed, or \
+                 the entity is disabled"
             );
         }
         let made = made.map_err(|error| target.worded(error))?;
@@ -267,7 +272,7 @@ pub(super) fn log_in(
     Ok(planned)
 }
 
-/// A page of names.
+/// Implements a call that returns a page of names.
 macro_rules! lists {
     ($($request:ident -> $response:ident, $verb:ident;)*) => {$(
         impl Call for v1::$request {

@@ -1,5 +1,5 @@
-//! The calls of LeaseService that are streams: what opens a Watch, what a message of KeepAlive
-//! does, and events as clients see them.
+//! The streaming `LeaseService` calls: opening a `Watch`, executing a `KeepAlive` message, and
+//! converting events to protobuf.
 
 use std::collections::BTreeSet;
 
@@ -42,17 +42,17 @@ impl Call for v1::WatchRequest {
         scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         if !self.tokens.is_empty() && (self.payloads || !self.accessor.is_empty()) {
-            let problem = "tokens: not with `accessor` or `payloads`";
+            let problem = "tokens: cannot be combined with `accessor` or `payloads`";
             return Err(Error::invalid_argument(problem));
         }
         if self.tokens.len() > WATCH_TOKENS_MAX {
             return Err(Error::invalid_argument(format!(
-                "tokens: at most {WATCH_TOKENS_MAX} in a watch"
+                "tokens: a watch may name at most {WATCH_TOKENS_MAX}"
             )));
         }
         if has_twice(&self.tokens) {
-            // Each position costs as much as another token.
-            return Err(Error::invalid_argument("tokens: one is named twice"));
+            // A duplicate costs as much as a distinct token.
+            return Err(Error::invalid_argument("tokens: must not contain duplicates"));
         }
         Watched::open(permit)?;
         let view = scope.context.view;
@@ -60,14 +60,14 @@ impl Call for v1::WatchRequest {
             None => view.revision(),
             Some(start) => start
                 .checked_sub(1)
-                .ok_or_else(|| Error::invalid_argument("start_revision: revisions begin with 1"))?,
+                .ok_or_else(|| Error::invalid_argument("start_revision: must be at least 1"))?,
         };
         let floor = event::floor(view)?;
         if revision < floor {
             return Err(Error::compacted(floor + 1));
         }
-        // Nobody was ever told of it here: this state shows all that anybody was. It is of another
-        // cluster.
+        // This view includes every revision that a client can have seen, so a later one must be
+        // from another cluster.
         if revision > view.revision() {
             return Err(Error::compacted(view.revision() + 1));
         }
@@ -83,12 +83,12 @@ fn has_twice(tokens: &[String]) -> bool {
     different.len() < tokens.len()
 }
 
-/// What a request asks to watch.
+/// Returns the action that a watch request needs.
 pub fn watch_action(request: &v1::WatchRequest) -> Result<WatchLeases, Error> {
     let accessor = match request.accessor.as_str() {
         "" => None,
         text => Some(
-            Accessor::parse(text).ok_or_else(|| Error::invalid_argument("accessor: not one"))?,
+            Accessor::parse(text).ok_or_else(|| Error::invalid_argument("accessor: invalid accessor"))?,
         ),
     };
     Ok(WatchLeases {
@@ -100,8 +100,8 @@ pub fn watch_action(request: &v1::WatchRequest) -> Result<WatchLeases, Error> {
     })
 }
 
-/// Each renewal of a message is judged by itself, as if it had been sent alone. Tokens that a message names
-/// never get here: what it does for them are calls of their own.
+/// Each renewal in a message is authorized as if it had been sent alone. The message's `tokens`
+/// never reach this code, because they are executed as separate calls.
 impl AnyCall for v1::KeepAliveRequest {
     fn kind(&self) -> CallKind {
         CallKind::new::<Self>(Access::Write)
@@ -130,7 +130,7 @@ impl AnyCall for v1::KeepAliveRequest {
     fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn Permitted + 'a>, Error> {
         if self.renewals.is_empty() || self.renewals.len() > LEASES_RENEWED_AT_ONCE_MAX {
             return Err(Error::invalid_argument(format!(
-                "renewals: 1 to {LEASES_RENEWED_AT_ONCE_MAX} in a message"
+                "renewals: a message must have 1 to {LEASES_RENEWED_AT_ONCE_MAX}"
             )));
         }
         Ok(Box::new(Renewals(self, scope)))
@@ -156,13 +156,14 @@ impl Permitted for Renewals<'_> {
         for renewal in &self.0.renewals {
             let id = renewal.lease_id.as_str();
             let renewed = if bytes >= LEASES_RENEWED_BYTES_MAX {
-                let message = "the leases before it fill the commit: send it again";
+                let message = "not attempted because earlier leases in the message filled the commit; \
+                     send it again";
                 Err(Error::new(Code::ResourceExhausted, "NOT_TRIED", message))
             } else if named.insert(id) {
                 renew(&self.1, renewal)
             } else {
                 Err(Error::invalid_argument(
-                    "lease_id: named before in the same message",
+                    "lease_id: appears more than once in the message",
                 ))
             };
             results.push(match renewed {
@@ -197,9 +198,9 @@ impl Permitted for Renewals<'_> {
     }
 }
 
-/// Whether an error is about one lease, and not about the caller or the node.
+/// Returns whether an error concerns one lease, as opposed to the caller or the node.
 fn is_of_the_lease(error: &Error) -> bool {
-    // What it is on may be in another system than what the others are on.
+    // The other leases' credentials may be in a different external system.
     error.reason == "SYSTEM_UNREACHABLE"
         || matches!(
             error.code,
@@ -243,7 +244,7 @@ fn renew(
     })
 }
 
-/// An event as clients see it.
+/// Converts an event to its protobuf form.
 pub fn event_on_wire(event: &Event, revision: u64) -> v1::LeaseEvent {
     use v1::lease_event::Subject;
     let kind = match event.kind {

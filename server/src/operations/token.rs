@@ -1,4 +1,4 @@
-//! TokenService.
+//! `TokenService` calls that create, look up, renew, revoke and list tokens.
 
 use std::num::NonZeroU32;
 
@@ -54,14 +54,15 @@ impl Call for v1::CreateTokenRequest {
     }
 }
 
-/// At which path it is made: what policies are asked about.
+/// Returns the creation path, which determines the permission needed.
 fn create_path(wire: &v1::CreateTokenRequest) -> Result<CreatePath, Error> {
     match (wire.role.as_str(), wire.orphan) {
         ("", false) => Ok(CreatePath::Child),
         ("", true) => Ok(CreatePath::Orphan),
         (role, false) => role_name("role", role).map(CreatePath::Role),
         (_, true) => Err(Error::invalid_argument(
-            "orphan: with a role, the role says whether its tokens are orphans",
+            "orphan: cannot be combined with a role, which determines whether its tokens \
+             are orphans",
         )),
     }
 }
@@ -71,7 +72,7 @@ fn create_request(wire: &v1::CreateTokenRequest) -> Result<CreateRequest, Error>
     let num_uses = match wire.num_uses {
         None => None,
         Some(uses) => Some(NonZeroU32::new(uses).ok_or_else(|| {
-            Error::invalid_argument("num_uses: at least 1; leave it out for no limit")
+            Error::invalid_argument("num_uses: must be at least 1; omit it for unlimited uses")
         })?),
     };
     let meta = wire.meta.iter().map(|(k, v)| (k.clone(), v.clone()));
@@ -92,13 +93,13 @@ fn create_request(wire: &v1::CreateTokenRequest) -> Result<CreateRequest, Error>
             Ok(v1::TokenType::Unspecified) => None,
             Ok(v1::TokenType::Service) => Some(token::TokenType::Service),
             Ok(v1::TokenType::Batch) => Some(token::TokenType::Batch),
-            Err(_) => return Err(Error::invalid_argument("type: unknown")),
+            Err(_) => return Err(Error::invalid_argument("type: unknown value")),
         },
         bound_cidrs: cidrs("bound_cidrs", &wire.bound_cidrs)?,
     })
 }
 
-/// A call that looks at a token.
+/// Implements a token lookup call.
 macro_rules! lookup {
     ($($request:ident -> $response:ident: $target:expr;)*) => {$(
         impl Call for v1::$request {
@@ -129,7 +130,7 @@ lookup! {
         |call| by_accessor(&call.accessor);
 }
 
-/// A call that renews a token.
+/// Implements a token renewal call.
 macro_rules! renew {
     ($($request:ident -> $response:ident: $target:expr;)*) => {$(
         impl Call for v1::$request {
@@ -172,7 +173,8 @@ renew! {
         |call| by_accessor(&call.accessor);
 }
 
-/// What the auth method that made a token says of it now; `None`: none did.
+/// Returns the current token settings from the auth method that issued the token, or `None` if it
+/// did not come from a login.
 fn judge_login(
     permit: &Permit<'_, Renew>,
     scope: &Scope<'_>,
@@ -189,7 +191,7 @@ fn judge_login(
     )?)
 }
 
-/// A call that ends a token.
+/// Implements a token revocation call.
 macro_rules! revoke {
     ($($request:ident -> $response:ident: $rule:ident, $action:ident, $target:expr, $answer:expr;)*) => {$(
         impl Call for v1::$request {
@@ -258,7 +260,7 @@ impl Call for v1::ListAccessorsRequest {
 
     pages_of!(tokens, |token| token.accessor.clone());
 
-    /// As a whole accessors alone are listed, as Vault and OpenBao do.
+    /// A full list has only the accessors, as in Vault and OpenBao.
     fn reduce(&self, page: &mut Self::Answer) {
         for token in &mut page.tokens {
             *token = v1::TokenSummary {
@@ -269,13 +271,13 @@ impl Call for v1::ListAccessorsRequest {
     }
 }
 
-/// A page of one tree.
+/// Returns a page of the tokens in one subtree.
 fn tree(
     call: &v1::ListAccessorsRequest,
     permit: &Permit<'_, ListTokens>,
 ) -> Result<v1::ListAccessorsResponse, Error> {
     let top = Accessor::parse(&call.ancestor)
-        .ok_or_else(|| Error::invalid_argument("ancestor: not an accessor"))?;
+        .ok_or_else(|| Error::invalid_argument("ancestor: invalid accessor"))?;
     let after = page_start(&call.page_token, Place::from_slice)?;
     let limit = page_rows(call.page_size);
     let page = token::tree(permit, &top, &filter(call)?, after, limit)?;
@@ -308,9 +310,9 @@ fn filter(call: &v1::ListAccessorsRequest) -> Result<Filter, Error> {
     })
 }
 
-/// A moment of a request; one before the epoch is the epoch.
+/// Converts a timestamp, clamping times before the epoch to the epoch.
 fn moment(at: &prost_types::Timestamp) -> Result<UnixMillis, Error> {
-    let wrong = || Error::invalid_argument("expires_before: not a time");
+    let wrong = || Error::invalid_argument("expires_before: invalid timestamp");
     let seconds = u64::try_from(at.seconds.max(0)).map_err(|_| wrong())?;
     let ms = u64::try_from(at.nanos).map_err(|_| wrong())? / 1_000_000;
     let ms = seconds
@@ -337,9 +339,10 @@ fn kind(info: &TokenInfo) -> i32 {
 
 pub(super) fn by_id(text: &str) -> Result<Target, Error> {
     if text.is_empty() {
-        return Err(Error::invalid_argument("token: missing"));
+        return Err(Error::invalid_argument("token: is required"));
     }
-    // What can't be a token is told so, whoever asks: that says nothing of which tokens there are.
+    // Any caller may learn that a token is malformed, since that reveals nothing about which tokens
+    // exist.
     TokenId::parse(text)
         .map(Target::Id)
         .map_err(|_| Error::invalid_argument("token: bad token"))
@@ -347,7 +350,7 @@ pub(super) fn by_id(text: &str) -> Result<Target, Error> {
 
 pub(super) fn by_accessor(text: &str) -> Result<Target, Error> {
     if text.is_empty() {
-        return Err(Error::invalid_argument("accessor: missing"));
+        return Err(Error::invalid_argument("accessor: is required"));
     }
     Accessor::parse(text)
         .map(Target::Accessor)
@@ -362,7 +365,7 @@ fn entity_id(info: &TokenInfo) -> String {
     info.entity.map_or_else(String::new, |id| id.to_string())
 }
 
-/// Absent: not limited. 0: within its last use.
+/// Returns the remaining uses: `None` if unlimited, and 0 during the last use.
 fn num_uses(info: &TokenInfo) -> Option<u32> {
     match info.num_uses {
         0 => None,
@@ -370,7 +373,7 @@ fn num_uses(info: &TokenInfo) -> Option<u32> {
     }
 }
 
-/// All of a created or renewed token but its id.
+/// Converts a created or renewed token to protobuf, without the token value.
 pub(super) fn auth(info: &TokenInfo) -> v1::Auth {
     v1::Auth {
         client_token: String::new(),

@@ -1,5 +1,4 @@
-//! The parts of TokenService and LeaseService that look after all tokens or leases: lifetimes, and
-//! what there is to tidy up.
+//! Maintenance calls that apply to all tokens or leases: token TTL tuning, and tidy.
 
 use tenure_core::token::{self, Permit, Tidy, TuneTokens, TuningChange};
 use tenure_proto::v1;
@@ -61,7 +60,7 @@ impl Call for v1::GetTokenTuningRequest {
     }
 }
 
-/// A call that says what there is to tidy up, and changes nothing.
+/// Implements a tidy call, which reports pending cleanup and changes nothing.
 macro_rules! tidy {
     ($($request:ident -> $response:ident: $what:ident, $rows:literal;)*) => {$(
         impl Call for v1::$request {
@@ -79,8 +78,8 @@ macro_rules! tidy {
             ) -> Result<Planned<Self::Answer>, Error> {
                 let pending = token::pending(permit);
                 let warning = format!(
-                    "{}: there is nothing to tidy up; {pending} revocations are being cleared away by \
-                     themselves",
+                    "{}: there is nothing to tidy; {pending} revocations are being cleaned \
+                     up automatically",
                     $rows
                 );
                 Ok(Planned::answer(v1::$response {
@@ -92,6 +91,6 @@ macro_rules! tidy {
 }
 
 tidy! {
-    TidyTokensRequest -> TidyTokensResponse: Tokens, "no row can be left without its token";
-    TidyLeasesRequest -> TidyLeasesResponse: Leases, "no row can be left without its lease";
+    TidyTokensRequest -> TidyTokensResponse: Tokens, "token records are always removed with their token";
+    TidyLeasesRequest -> TidyLeasesResponse: Leases, "lease records are always removed with their lease";
 }

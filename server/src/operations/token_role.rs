@@ -1,4 +1,4 @@
-//! The part of TokenService that is about roles.
+//! `TokenService` calls that manage token roles.
 
 use std::num::NonZeroU32;
 
@@ -112,12 +112,12 @@ impl Call for v1::ListTokenRolesRequest {
     pages_of!(names, String::clone);
 }
 
-/// The name of a role.
+/// Parses a role name.
 pub(super) fn role_name(field: &str, text: &str) -> Result<RoleName, Error> {
     RoleName::parse(text).map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
 }
 
-/// Networks.
+/// Parses a list of CIDR blocks.
 pub(super) fn cidrs(field: &str, texts: &[String]) -> Result<Cidrs, Error> {
     Cidrs::parse(texts.iter().map(String::as_str))
         .map_err(|error| Error::invalid_argument(format!("{field}: {error}")))
@@ -168,7 +168,7 @@ fn names(field: &str, texts: &Option<v1::Texts>) -> Result<Option<Vec<PolicyName
     Ok(Some(names))
 }
 
-/// The kind of tokens that is asked for; `None`: none is.
+/// Converts a role's token type from protobuf. Returns `None` if it is unspecified.
 pub(super) fn role_token_type(number: i32) -> Result<Option<RoleTokenType>, Error> {
     use v1::RoleTokenType as Wire;
     match Wire::try_from(number) {
@@ -177,11 +177,11 @@ pub(super) fn role_token_type(number: i32) -> Result<Option<RoleTokenType>, Erro
         Ok(Wire::Batch) => Ok(Some(RoleTokenType::Batch)),
         Ok(Wire::DefaultService) => Ok(Some(RoleTokenType::DefaultService)),
         Ok(Wire::DefaultBatch) => Ok(Some(RoleTokenType::DefaultBatch)),
-        Err(_) => Err(Error::invalid_argument("token_type: unknown")),
+        Err(_) => Err(Error::invalid_argument("token_type: unknown value")),
     }
 }
 
-/// The kind of tokens on the wire.
+/// Converts a role's token type to protobuf.
 pub(super) fn token_type(kind: RoleTokenType) -> v1::RoleTokenType {
     match kind {
         RoleTokenType::Service => v1::RoleTokenType::Service,

@@ -1,4 +1,5 @@
-//! WrappingService. Whoever shows a wrapping token as its own may open it; for any other one policies are asked.
+//! `WrappingService` calls. A caller that authenticates with the wrapping token itself needs no
+//! permission. Acting on another wrapping token needs authorization.
 
 use tenure_backends::json::read_parameters;
 use tenure_core::{
@@ -19,11 +20,11 @@ use crate::{
     random::SystemRandom,
 };
 
-/// What is to be wrapped, as rules on parameters judge it.
+/// The data to wrap, as parameter constraints see it.
 struct Given<'a>(&'a [u8]);
 
 impl Given<'_> {
-    /// Its fields; `None`: it is no JSON object.
+    /// Returns the fields, or `None` if the data is not a JSON object.
     fn fields(&self) -> Option<Parameters<'_>> {
         match std::str::from_utf8(self.0).ok()? {
             "" => Some(Parameters::default()),
@@ -39,7 +40,7 @@ impl RequestParameters for Given<'_> {
 }
 
 impl Call for v1::WrapRequest {
-    /// What it answers is always wrapped, which is the write.
+    /// This call only reads. The write happens when the pipeline wraps its response.
     const ACCESS: Access = Access::Read;
     type Action = UseWrapping;
 
@@ -63,11 +64,11 @@ impl Call for v1::WrapRequest {
         _scope: &Scope<'_>,
     ) -> Result<Planned<Self::Answer>, Error> {
         if permit.context().wrap_ttl.is_none() {
-            let message = format!("{WRAP_TTL}: missing: it says how long the token lives");
+            let message = format!("{WRAP_TTL}: is required, to set the wrapping token's TTL");
             return Err(Error::invalid_argument(message));
         }
         if Given(&self.data).fields().is_none() {
-            return Err(Error::invalid_argument("data: not a JSON object"));
+            return Err(Error::invalid_argument("data: must be a JSON object"));
         }
         let data = match self.data.as_slice() {
             [] => b"{}".to_vec(),
@@ -77,14 +78,15 @@ impl Call for v1::WrapRequest {
     }
 }
 
-/// The wrapping token that the caller shows as its own. `None`: it names another one, for which it needs a right,
-/// or shows none.
+/// Returns the caller's token if it is the wrapping token. Returns `None` if the caller has no
+/// token, or names a different one, which needs authorization.
 fn own<'a>(named: &str, scope: &UnauthenticatedScope<'a>) -> Option<&'a TokenId> {
     let is_it = |shown: &&TokenId| named.is_empty() || named == shown.expose();
     scope.token.filter(is_it)
 }
 
-/// One that is named and can't be a token wraps nothing, either.
+/// Parses a wrapping token. A malformed one gets the same error as any other invalid wrapping
+/// token.
 fn named(token: &str) -> Result<TokenId, Error> {
     TokenId::parse(token).map_err(|_| wrapping::INVALID.into())
 }
@@ -119,7 +121,7 @@ fn lookup(
     }))
 }
 
-/// A call on a wrapping token.
+/// Implements a call that acts on a wrapping token.
 macro_rules! on_tokens {
     ($($request:ident, $access:ident, $action:ident, $plan:ident;)*) => {$(
         impl Call for v1::$request {
@@ -153,7 +155,7 @@ on_tokens! {
     RewrapRequest, Write, Rewrap, rewrap;
 }
 
-/// Who has a wrapping token may look at it, whether it shows another one or none.
+/// Anyone who holds a wrapping token may look it up, with or without a token of their own.
 impl Call for v1::LookupWrappingRequest {
     const ACCESS: Access = Access::Read;
     type Action = UseWrapping;
