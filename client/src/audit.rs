@@ -1,4 +1,5 @@
-//! The calls of `AuditService`. Devices are a node's own: each call is about the node that it is sent to.
+//! `AuditService` calls. Audit devices are local to a node, so each call applies to the node that
+//! receives it.
 
 use tenure_proto::v1;
 
@@ -6,14 +7,14 @@ use crate::retry::Effect;
 use crate::{call::Client, error::Error};
 
 impl Client {
-    /// The audit devices of a node, by name.
+    /// Lists the node's audit devices, sorted by name.
     pub async fn list_audit_devices(&self) -> Result<Vec<v1::AuditDevice>, Error> {
         let request = v1::ListAuditDevicesRequest {};
         let answer = self.ask(Effect::Repeatable, request).await?;
         Ok(answer.devices)
     }
 
-    /// Makes an audit device on a node, until the node ends.
+    /// Enables an audit device on the node until its process exits.
     pub async fn enable_audit_device(&self, device: v1::AuditDevice) -> Result<(), Error> {
         let request = v1::EnableAuditDeviceRequest {
             device: Some(device),
@@ -22,7 +23,8 @@ impl Client {
         Ok(())
     }
 
-    /// Ends an audit device that was made so. One that doesn't exist is no error.
+    /// Disables an audit device that was enabled through the API. Succeeds even if it does not
+    /// exist.
     pub async fn disable_audit_device(&self, path: &str) -> Result<(), Error> {
         let request = v1::DisableAuditDeviceRequest {
             path: path.to_owned(),
@@ -31,7 +33,7 @@ impl Client {
         Ok(())
     }
 
-    /// What stands for a value in the records of an audit device.
+    /// Returns the HMAC that represents a value in an audit device's records.
     pub async fn hash_audit_input(&self, path: &str, input: &str) -> Result<String, Error> {
         let request = v1::HashAuditInputRequest {
             path: path.to_owned(),

@@ -1,34 +1,36 @@
-//! The calls of `AuthService`.
+//! `AuthService` calls.
 
 use tenure_proto::v1;
 
 use crate::retry::Effect;
 use crate::{call::Client, error::Error, secret::Secret};
 
-/// Who has logged in.
+/// The result of a successful login.
 #[derive(Clone, Debug)]
 pub struct Login {
-    /// The same client with the token that was made.
+    /// A copy of the client that uses the new token.
     pub client: Client,
-    /// The token, and what is known of it.
+    /// The new token and its details.
     pub auth: v1::Auth,
 }
 
 impl Client {
-    /// Logs in by an auth method. `path` is that of the login below auth/, such as
-    /// "userpass/login/alice"; `data` is a JSON object that proves who it is, such as
-    /// `{"password": "…"}`. Warnings are those of the token.
+    /// Logs in with an auth method.
+    ///
+    /// `path` is the login path below `auth/`, such as `userpass/login/alice`. `data` is a JSON
+    /// object with the credentials, such as `{"password": "…"}`. Any warnings are in the returned
+    /// `auth`.
     pub async fn login(&self, path: &str, data: &[u8]) -> Result<Login, Error> {
         let request = v1::LoginRequest {
             path: path.to_owned(),
             data: data.to_vec(),
         };
         let stranger = self.without_token();
-        // What proves it may be good for once.
+        // The credentials may be single-use.
         let answer = stranger.ask(Effect::Once, request).await?;
         let mut auth = answer
             .auth
-            .ok_or_else(|| Error::protocol("the server's answer holds no token"))?;
+            .ok_or_else(|| Error::protocol("the server's response has no token"))?;
         auth.warnings.extend(answer.warnings);
         let client = self.with_token(Secret::new(auth.client_token.as_str()))?;
         Ok(Login { client, auth })

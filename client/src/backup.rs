@@ -1,5 +1,5 @@
-//! The calls of `BackupService`: a snapshot as a stream of bytes, out and in. It holds a piece
-//! or two in memory, however large the snapshot is.
+//! `BackupService` calls. Snapshots are streamed in both directions, with only a few chunks in
+//! memory at a time.
 
 use std::{
     io::Read,
@@ -21,17 +21,17 @@ use crate::{
     retry::Effect,
 };
 
-/// A snapshot on its way. Its pieces one after the other are a file, which says itself whether
-/// it is whole.
+/// A snapshot download. Concatenate its chunks to get the snapshot file, which has an end marker so
+/// that truncation is detected.
 pub struct Snapshot {
     pieces: Streaming<v1::SaveSnapshotResponse>,
 }
 
 impl Snapshot {
-    /// The next piece; none when the server has sent all.
+    /// Returns the next chunk, or `None` at the end of the snapshot.
     ///
     /// # Errors
-    /// The stream broke off: what came is no whole snapshot.
+    /// Fails if the stream is interrupted. The data received so far is then incomplete.
     pub async fn piece(&mut self) -> Result<Option<impl AsRef<[u8]> + use<>>, Error> {
         let piece = self.pieces.message().await;
         let piece = piece.map_err(|status| Error::from_status(&status, ""))?;
@@ -40,13 +40,13 @@ impl Snapshot {
 }
 
 impl Client {
-    /// Starts to save a snapshot of the state, from any node.
+    /// Starts downloading a snapshot from any node.
     pub async fn save_snapshot(&self) -> Result<Snapshot, Error> {
         let pieces = self
             .for_snapshots()
             .call(
                 Scope::Cluster,
-                // Not for one attempt's time alone, as a read: the stream lives as long as it.
+                // `Repeatable` would apply the short read timeout to the whole stream.
                 Effect::Once,
                 v1::SaveSnapshotRequest {},
                 |channel: Channel, request| async move {
@@ -60,8 +60,10 @@ impl Client {
         Ok(Snapshot { pieces })
     }
 
-    /// Restores a snapshot, which `open` begins to read: again for each attempt, and never after
-    /// one that may have restored it. With `force` also one that was made under other keys.
+    /// Restores a snapshot.
+    ///
+    /// `open` returns a reader for the file and is called once per attempt. An attempt that may
+    /// have succeeded is never retried. `force` allows a snapshot that uses different keys.
     pub async fn restore_snapshot<R>(
         &self,
         force: bool,
@@ -100,25 +102,24 @@ impl Client {
                 },
             )
             .await;
-        // A file that can't be read ends the stream; the server's complaint is not the cause.
+        // A read error truncates the stream, so report it instead of the server's resulting error.
         let failed = failed.lock().unwrap_or_else(PoisonError::into_inner).take();
         match failed {
             Some(reason) => Err(Error::config(format!(
-                "the snapshot can't be read: {reason}"
+                "failed to read the snapshot: {reason}"
             ))),
             None => answer,
         }
     }
 
-    /// Lets the expiration manager go on after a restore. Answers since when it was held.
+    /// Resumes expiration after a restore. Returns the time at which the hold began.
     pub async fn resume_expiration(&self) -> Result<Option<prost_types::Timestamp>, Error> {
         let request = v1::ResumeExpirationRequest {};
         let answer = self.ask(Effect::Once, request).await?;
         Ok(answer.held_since)
     }
 
-    /// The same client with the time that a snapshot may take; what fails is tried again for as
-    /// long as other calls are.
+    /// Returns a client with the long snapshot deadline and the normal retry window.
     fn for_snapshots(&self) -> Self {
         let mut client = self.with_deadline(Duration::from_millis(SNAPSHOT_DEADLINE_MS));
         let window = self.settings.retry_window;
@@ -134,7 +135,7 @@ fn send_file<R: Read>(
 ) -> std::io::Result<()> {
     let send = |part| {
         let part = v1::RestoreSnapshotRequest { part: Some(part) };
-        // Nobody receives any more: the call has its answer.
+        // The receiver is dropped once the call has its response.
         parts.blocking_send(part).is_ok()
     };
     let mut file = open()?;

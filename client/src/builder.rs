@@ -1,4 +1,4 @@
-//! Puts a [`Client`] together. It opens no connection: that happens with the first call.
+//! Configures and builds a [`Client`]. Connections are opened lazily, by the first call.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -14,11 +14,11 @@ use crate::{
     secret::Secret,
 };
 
-/// The name that the client gives itself.
+/// The client's user agent.
 const USER_AGENT: &str = concat!("tenure-client/", env!("CARGO_PKG_VERSION"));
 
-/// What a [`Client`] is made from. A server's certificate is always verified: there is no
-/// option to skip it.
+/// A builder for a [`Client`]. Server certificates are always verified; there is no option to skip
+/// verification.
 #[derive(Clone)]
 pub struct Builder {
     addresses: Vec<String>,
@@ -49,14 +49,14 @@ impl Builder {
         }
     }
 
-    /// Adds an address: `https://host:port`, or `http://host:port` for plain text.
+    /// Adds a node address: `https://host:port`, or `http://host:port` without TLS.
     #[must_use]
     pub fn address(mut self, address: impl Into<String>) -> Self {
         self.addresses.push(address.into());
         self
     }
 
-    /// Adds addresses. The first one is asked first.
+    /// Adds node addresses. They are tried in order.
     #[must_use]
     pub fn addresses<I>(mut self, addresses: I) -> Self
     where
@@ -67,77 +67,79 @@ impl Builder {
         self
     }
 
-    /// Trusts these certificates (PEM, one or several), and no others. Without it, the
-    /// system's.
+    /// Trusts only these PEM-encoded CA certificates, instead of the system's roots.
     #[must_use]
     pub fn ca_pem(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.ca_pem = Some(pem.into());
         self
     }
 
-    /// Shows this certificate (PEM, with those between it and its authority) to servers that ask for
-    /// one, and proves it by its key (PEM).
+    /// Sets the client certificate for mutual TLS. `pem` holds the certificate and any
+    /// intermediates, and `key` is the PEM-encoded private key.
     #[must_use]
     pub fn client_certificate(mut self, pem: impl Into<Vec<u8>>, key: Secret) -> Self {
         self.client_identity = Some((pem.into(), key));
         self
     }
 
-    /// Expects this name in the servers' certificates, instead of the address's host.
+    /// Sets the name to verify in server certificates, instead of the address's host.
     #[must_use]
     pub fn tls_server_name(mut self, name: impl Into<String>) -> Self {
         self.tls_server_name = Some(name.into());
         self
     }
 
-    /// Sends this token with every call.
+    /// Sets the token to send with every call.
     #[must_use]
     pub fn token(mut self, token: Secret) -> Self {
         self.token = Some(token);
         self
     }
 
-    /// How long a call may take, retries included. 10 s without it.
+    /// Sets the time limit of a call, including retries. The default is 10 seconds.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// How long after its start a call may still begin another round over the addresses.
-    /// Without it, as long as its deadline hasn't passed. Zero: each address is asked once.
+    /// Sets how long after its start a call may begin another round over the addresses. The default
+    /// is the deadline. With zero, each address is tried once.
     #[must_use]
     pub fn retry_window(mut self, window: Duration) -> Self {
         self.retry_window = Some(window);
         self
     }
 
-    /// How long one node may take over a read before another one is asked. 3 s without it.
+    /// Sets how long a read waits for one node before it tries another. The default is 3 seconds.
     #[must_use]
     pub fn read_attempt(mut self, attempt: Duration) -> Self {
         self.read_attempt = attempt;
         self
     }
 
-    /// How long opening a connection may take, TLS included. 2 s without it.
+    /// Sets the time limit for opening a connection, including the TLS handshake. The default is 2
+    /// seconds.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Notes the request id of each answer, for [`Client::last_request_id`].
+    /// Records the request ID of each response, for [`Client::last_request_id`].
     #[must_use]
     pub fn note_request_ids(mut self) -> Self {
         self.note_request_ids = true;
         self
     }
 
-    /// Makes the client. Fails on an address, a certificate or a token that can't be.
-    /// Must be called within a tokio runtime.
+    /// Builds the client. Must be called within a Tokio runtime.
+    ///
+    /// # Errors
+    /// Fails if there is no address, or if an address, a certificate or the token is invalid.
     pub fn build(self) -> Result<Client, Error> {
         if self.addresses.is_empty() {
-            return Err(Error::config("no address given"));
+            return Err(Error::config("no server address is configured"));
         }
         if let Some(token) = &self.token {
             authorization(token)?;
@@ -161,35 +163,35 @@ impl Builder {
     }
 
     fn node(&self, address: &str) -> Result<Node, Error> {
-        let bad = |why: &str| Error::config(format!("address {address:?}: {why}"));
+        let bad = |why: &str| Error::config(format!("invalid address {address:?}: {why}"));
         let uri: http::Uri = address
             .parse()
-            .map_err(|_| bad("not a URL (https://host:port)"))?;
+            .map_err(|_| bad("must be a URL such as https://host:port"))?;
         if uri.host().is_none_or(str::is_empty) {
-            return Err(bad("no host"));
+            return Err(bad("the host is missing"));
         }
         if uri
             .path_and_query()
             .is_some_and(|path| path.as_str() != "/")
         {
-            return Err(bad("has a path"));
+            return Err(bad("must not have a path"));
         }
-        // User names and passwords have no use here, and would show in error messages.
+        // Credentials in a URL are never used, and would leak into error messages.
         if uri
             .authority()
             .is_some_and(|authority| authority.as_str().contains('@'))
         {
-            return Err(Error::config("an address holds a user name"));
+            return Err(Error::config("invalid address: must not contain credentials"));
         }
-        // http's parser takes any text for a port, and then has none.
+        // The `http` crate accepts any text as a port, and then reports that there is none.
         let host_alone = uri.authority().map(|authority| authority.as_str()) == uri.host();
         if !host_alone && uri.port_u16().is_none() {
-            return Err(bad("the port isn't a number up to 65535"));
+            return Err(bad("the port must be a number up to 65535"));
         }
         let tls = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(bad("neither https:// nor http://")),
+            _ => return Err(bad("must start with https:// or http://")),
         };
         let mut endpoint = Endpoint::from(uri)
             .user_agent(USER_AGENT)
@@ -210,12 +212,12 @@ impl Builder {
     }
 
     fn tls_config(&self) -> Result<ClientTlsConfig, Error> {
-        // `connect_timeout` covers the TCP connection alone.
+        // `connect_timeout` covers only the TCP connection.
         let mut config = ClientTlsConfig::new().timeout(self.connect_timeout);
         config = match &self.ca_pem {
             Some(pem) => {
                 if !is_pem(pem, b"CERTIFICATE") {
-                    return Err(Error::config("the CA certificate isn't PEM"));
+                    return Err(Error::config("the CA certificate is not valid PEM"));
                 }
                 config.ca_certificate(Certificate::from_pem(pem))
             }
@@ -226,7 +228,7 @@ impl Builder {
                 || !is_pem(key.expose().as_bytes(), b"PRIVATE KEY")
             {
                 return Err(Error::config(
-                    "the client's certificate or its key isn't PEM",
+                    "the client certificate or its key is not valid PEM",
                 ));
             }
             config = config.identity(Identity::from_pem(certificate, key.expose()));
@@ -238,12 +240,12 @@ impl Builder {
     }
 }
 
-/// Whether a text holds something of this kind in PEM.
+/// Returns whether `text` contains a PEM block of this kind.
 fn is_pem(text: &[u8], kind: &[u8]) -> bool {
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let mut kinds =
         lines.filter_map(|line| line.strip_prefix(b"-----BEGIN ")?.strip_suffix(b"-----"));
-    // A key says of which algorithm it is: "EC PRIVATE KEY".
+    // A key's label may include its algorithm, as in "EC PRIVATE KEY".
     kinds.any(|found| found.ends_with(kind))
 }
 
@@ -310,7 +312,7 @@ mod tests {
             .client_certificate(certificate, Secret::new("canary"))
             .build()
             .unwrap_err();
-        assert!(error.to_string().contains("isn't PEM"), "{error}");
+        assert!(error.to_string().contains("not valid PEM"), "{error}");
         assert!(!error.to_string().contains("canary"), "{error}");
     }
 

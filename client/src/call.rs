@@ -1,4 +1,4 @@
-//! How a call travels: which address, how long, again or not. It knows no service.
+//! The transport shared by all calls: node selection, deadlines and retries.
 
 use std::{
     fmt,
@@ -33,16 +33,17 @@ use crate::{
     wrapping::Wrapping,
 };
 
-/// What a listener may ask for (`require_request_header`), so that no web page and no redirect can make a call.
+/// A header that a listener may require (`require_request_header`), so that web pages and redirects
+/// cannot forge calls.
 const REQUEST: &str = "x-vault-request";
-/// Metadata that says, with "false", that a node without an active one is to say so at once.
+/// With the value "false", makes a node fail immediately instead of waiting for an active node.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
 
-/// A client of one cluster. Cheap to clone: clones share their connections.
+/// A client for one Tenure cluster. Clones are cheap and share their connections.
 #[derive(Clone)]
 pub struct Client {
     nodes: Arc<Vec<Node>>,
-    /// Index of the node that answered last.
+    /// The index of the node that last responded.
     preferred: Arc<AtomicUsize>,
     pub(crate) settings: Settings,
 }
@@ -58,23 +59,23 @@ pub(crate) struct Settings {
     pub(crate) deadline: Duration,
     pub(crate) retry_window: Option<Duration>,
     pub(crate) read_attempt: Duration,
-    /// The id of the last answer, where they are noted.
+    /// The request ID of the last response, if recording is enabled.
     pub(crate) request_id: Option<Arc<Mutex<Option<String>>>>,
-    /// How answers are wrapped, if they are to be.
+    /// The response wrapping state, if wrapping is enabled.
     pub(crate) wrapping: Option<Arc<Wrapping>>,
 }
 
-/// Which nodes a call may go to.
+/// The nodes that a call may be sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// Any of them.
+    /// Any node.
     Cluster,
-    /// The first address: the call is about that very node.
+    /// Only the first address, because the call applies to that node.
     FirstNode,
 }
 
 impl Client {
-    /// Starts a client.
+    /// Returns a builder for a client.
     pub fn builder() -> Builder {
         Builder::new()
     }
@@ -87,13 +88,13 @@ impl Client {
         }
     }
 
-    /// The addresses, as given.
+    /// Returns the configured addresses.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.nodes.iter().map(|node| node.address.as_str())
     }
 
-    /// The same client for one of its addresses alone, such as to ask each node in turn for
-    /// its seal status. Nothing when there is no such index.
+    /// Returns a client for only the address at `index`, or `None` if the index is out of range.
+    /// Use it for node-specific calls, such as checking each node's seal status.
     pub fn at(&self, index: usize) -> Option<Client> {
         let node = self.nodes.get(index)?;
         let node = Node {
@@ -103,7 +104,8 @@ impl Client {
         Some(Self::new(vec![node], self.settings.clone()))
     }
 
-    /// The same client with another token. Fails where the token can't be sent.
+    /// Returns a copy of the client that uses another token. Fails if the token is empty or
+    /// contains invalid characters.
     pub fn with_token(&self, token: Secret) -> Result<Client, Error> {
         authorization(&token)?;
         let mut client = self.clone();
@@ -111,34 +113,34 @@ impl Client {
         Ok(client)
     }
 
-    /// The same client without a token.
+    /// Returns a copy of the client that sends no token.
     pub fn without_token(&self) -> Client {
         let mut client = self.clone();
         client.settings.token = None;
         client
     }
 
-    /// The same client with another deadline for its calls.
+    /// Returns a copy of the client with another deadline.
     pub fn with_deadline(&self, deadline: Duration) -> Client {
         let mut client = self.clone();
         client.settings.deadline = deadline;
         client
     }
 
-    /// The same client with another limit on retries: see [`Builder::retry_window`].
+    /// Returns a copy of the client with another retry window. See [`Builder::retry_window`].
     pub fn with_retry_window(&self, window: Duration) -> Client {
         let mut client = self.clone();
         client.settings.retry_window = Some(window);
         client
     }
 
-    /// Sends a request to any node, until it is answered, refused, or out of time.
+    /// Makes a unary call on any node, retrying until it succeeds, fails permanently or times out.
     pub(crate) async fn ask<R: Rpc>(&self, effect: Effect, request: R) -> Result<R::Answer, Error> {
         let answer = self.send(Scope::Cluster, effect, R::METHOD, encode(&request));
         decode(answer.await?)
     }
 
-    /// The same for the first address alone.
+    /// Makes a unary call on the first address only.
     pub(crate) async fn ask_first<R: Rpc>(
         &self,
         effect: Effect,
@@ -148,7 +150,8 @@ impl Client {
         decode(answer.await?)
     }
 
-    /// Sends the bytes of any unary method. Its future has one type: programs don't compile it again for each method.
+    /// Sends an encoded unary request. The future is boxed, so that it is compiled once instead of
+    /// for each method.
     pub(crate) fn send(
         &self,
         scope: Scope,
@@ -160,7 +163,7 @@ impl Client {
         Box::pin(self.call(scope, effect, message, call))
     }
 
-    /// Sends a call until it is answered, refused, or out of time.
+    /// Runs `send` with failover and retries, until it succeeds, fails permanently or times out.
     pub(crate) async fn call<Q, A, F, R>(
         &self,
         scope: Scope,
@@ -185,12 +188,12 @@ impl Client {
         let mut last_failure: Option<Error> = None;
         loop {
             let index = (first + attempt) % count;
-            // The index is below the number of nodes: `count` is that, or 1.
+            // Cannot fail: `count` is 1 or the number of nodes.
             let Some(node) = self.nodes.get(index) else {
-                return Err(Error::config("no address given"));
+                return Err(Error::config("no server address is configured"));
             };
             let left = end.saturating_duration_since(Instant::now());
-            // An earlier answer says more than "too late" does.
+            // An earlier error is more informative than a timeout.
             if left.is_zero() {
                 let late = || Error::deadline(self.settings.deadline, &node.address);
                 return Err(last_failure.unwrap_or_else(late));
@@ -223,7 +226,7 @@ impl Client {
                 return Err(error);
             }
             attempt += 1;
-            // The next address is asked at once; a wait comes after a round over all.
+            // Try the next address immediately, and back off only after a full round.
             if attempt % count == 0 {
                 let round = u32::try_from(attempt / count - 1).unwrap_or(u32::MAX);
                 let next = Instant::now() + backoff(round);
@@ -236,7 +239,7 @@ impl Client {
         }
     }
 
-    /// How long a call may take, retries included.
+    /// Returns the time limit of a call, including retries.
     pub(crate) fn deadline(&self) -> Duration {
         self.settings.deadline
     }
@@ -251,14 +254,14 @@ impl Client {
         let _ = (self.preferred).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 
-    /// The next call or stream begins at the next address.
+    /// Makes the next call or stream start at the next address.
     pub(crate) fn prefer_next(&self) {
         let next = (self.preferred.load(Ordering::Relaxed) + 1) % self.nodes.len().max(1);
         self.preferred.store(next, Ordering::Relaxed);
     }
 
-    /// Opens a stream at the address that served last, and says which that is. A stream has no
-    /// deadline; its head has.
+    /// Opens a stream at the preferred node, and returns it with that node's address. Only the
+    /// opening has a deadline.
     pub(crate) async fn open<A, F, R>(&self, open: F) -> Result<(A, String), Error>
     where
         F: FnOnce(Channel, Sign) -> R,
@@ -266,7 +269,7 @@ impl Client {
     {
         let index = self.preferred.load(Ordering::Relaxed) % self.nodes.len().max(1);
         let Some(node) = self.nodes.get(index) else {
-            return Err(Error::config("no address given"));
+            return Err(Error::config("no server address is configured"));
         };
         let limit = self.settings.read_attempt.min(self.settings.deadline);
         let mut metadata = MetadataMap::new();
@@ -279,8 +282,8 @@ impl Client {
         }
     }
 
-    /// The id under which the server logged the request that was answered last, through
-    /// this client or a clone of it. Only where [`Builder::note_request_ids`] was asked for.
+    /// Returns the server's log ID of the last successful request made through this client or a
+    /// clone. Requires [`Builder::record_request_ids`].
     pub fn last_request_id(&self) -> Option<String> {
         let slot = self.settings.request_id.as_ref()?;
         slot.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -295,8 +298,8 @@ impl Client {
         *slot.lock().unwrap_or_else(PoisonError::into_inner) = id;
     }
 
-    /// What each call says. A node that has no active one to pass a call on to waits for one. It may be the
-    /// one that is cut off: who knows others asks them.
+    /// Adds the metadata that every call carries. By default a node waits for an active node, but
+    /// it may itself be partitioned, so a client with several addresses asks it to fail fast.
     fn introduce(&self, metadata: &mut MetadataMap) {
         metadata.insert(REQUEST, MetadataValue::from_static("true"));
         if self.nodes.len() > 1 {
@@ -320,17 +323,17 @@ impl Client {
     }
 }
 
-/// An answer to come, as bytes.
+/// A pending encoded response.
 pub(crate) type Sending<'a> = Pin<Box<dyn Future<Output = Result<Bytes, Error>> + Send + 'a>>;
 
-/// A message on its way; its bytes are wiped when they go.
+/// Encodes a message into a buffer that is zeroized on drop.
 pub(crate) fn encode(message: &impl Message) -> Bytes {
     Bytes::from_owner(Zeroizing::new(message.encode_to_vec()))
 }
 
-/// The message of an answer.
+/// Decodes a response.
 pub(crate) fn decode<A: Message + Default>(answer: Bytes) -> Result<A, Error> {
-    A::decode(answer).map_err(|_| Error::protocol("the server's answer can't be decoded"))
+    A::decode(answer).map_err(|_| Error::protocol("failed to decode the server's response"))
 }
 
 async fn unary(
@@ -340,12 +343,12 @@ async fn unary(
 ) -> Result<Response<Bytes>, Status> {
     let mut grpc = Grpc::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
     let ready = grpc.ready().await;
-    ready.map_err(|error| Status::unknown(format!("the channel isn't ready: {error}")))?;
+    ready.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
     let path = PathAndQuery::from_static(method);
     grpc.unary(request, path, BytesCodec).await
 }
 
-/// Puts the token, and what else each call says, on the request that opens a stream.
+/// Adds the token and the common metadata to the request that opens a stream.
 pub(crate) struct Sign(Option<Arc<Secret>>, MetadataMap);
 
 impl Sign {
@@ -353,8 +356,8 @@ impl Sign {
         let mut request = tonic::Request::new(message);
         *request.metadata_mut() = self.1;
         if let Some(token) = &self.0 {
-            // It was tried when the client was made.
-            let value = authorization(token).map_err(|_| Status::invalid_argument("the token"))?;
+            // The token was already validated when it was set.
+            let value = authorization(token).map_err(|_| Status::invalid_argument("the token is not a valid header value"))?;
             request.metadata_mut().insert("authorization", value);
         }
         Ok(request)
@@ -371,18 +374,18 @@ impl fmt::Debug for Client {
     }
 }
 
-/// The metadata value that carries a token, marked so that no log of the transport shows
-/// it and no header table keeps it.
+/// Returns the `authorization` value for a token. It is marked sensitive, so that the transport
+/// neither logs it nor stores it in a header compression table.
 pub(crate) fn authorization(token: &Secret) -> Result<MetadataValue<Ascii>, Error> {
     let printable = token.expose().bytes().all(|byte| byte.is_ascii_graphic());
     if token.is_empty() || !printable {
         return Err(Error::config(
-            "the token is empty or holds characters that no token has",
+            "the token is empty or contains invalid characters",
         ));
     }
     let text = Zeroizing::new(format!("Bearer {}", token.expose()));
     let mut value = MetadataValue::try_from(text.as_str())
-        .map_err(|_| Error::config("the token can't be sent as a header"))?;
+        .map_err(|_| Error::config("the token is not a valid header value"))?;
     value.set_sensitive(true);
     Ok(value)
 }

@@ -1,4 +1,4 @@
-//! The calls of `ClusterService`.
+//! `ClusterService` calls.
 
 use std::time::Duration;
 
@@ -7,16 +7,16 @@ use tenure_proto::v1::{self, remove_peer_request::Peer as WirePeer};
 use crate::retry::Effect;
 use crate::{call::Client, error::Error, secret::Secret, tokens::wire};
 
-/// A member, by what it is known by.
+/// Identifies a cluster member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Peer {
-    /// Its id.
+    /// The member's node ID.
     Id(u64),
-    /// Its name.
+    /// The member's name.
     Name(String),
 }
 
-/// With this, a new node may join.
+/// A token that lets a new node join the cluster.
 #[derive(Clone, Debug)]
 pub struct JoinToken {
     /// The token.
@@ -26,13 +26,13 @@ pub struct JoinToken {
 }
 
 impl Client {
-    /// Shows the members.
+    /// Returns the cluster's members and status.
     pub async fn cluster_status(&self) -> Result<v1::GetClusterStatusResponse, Error> {
         let request = v1::GetClusterStatusRequest::default();
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// The versions that have run the cluster, the first one first.
+    /// Lists the Tenure versions that have run the cluster, oldest first.
     pub async fn list_versions(&self) -> Result<Vec<v1::RunVersion>, Error> {
         let (mut versions, mut page_token) = (Vec::new(), String::new());
         loop {
@@ -56,7 +56,7 @@ impl Client {
         self.ask(Effect::Once, request).await
     }
 
-    /// Mints a join token. Without `ttl`, for the server's default time.
+    /// Creates a join token. If `ttl` is `None`, the server's default applies.
     pub async fn create_join_token(&self, ttl: Option<Duration>) -> Result<JoinToken, Error> {
         let request = v1::CreateJoinTokenRequest {
             ttl: ttl.map(wire).transpose()?,
@@ -68,9 +68,8 @@ impl Client {
         })
     }
 
-    /// Tells the node of the first address to join the cluster of these peers. Answers
-    /// with its new id, or with none while the join waits for the unseal shares (which
-    /// takes the place of a join token).
+    /// Joins the node at the first address to the cluster of these peers, and returns its new node
+    /// ID. Without a join token, returns `None`, and the join waits for the unseal key shares.
     pub async fn join(
         &self,
         peer_addresses: &[String],
@@ -85,7 +84,7 @@ impl Client {
         Ok(answer.node_id)
     }
 
-    /// Takes a member out of the cluster.
+    /// Removes a member from the cluster.
     pub async fn remove_peer(&self, peer: Peer) -> Result<(), Error> {
         let request = v1::RemovePeerRequest {
             peer: Some(match peer {
@@ -97,14 +96,14 @@ impl Client {
         Ok(())
     }
 
-    /// The metrics of the first node of the client's addresses, in the text format of OpenMetrics.
+    /// Returns the metrics of the node at the first address, in the OpenMetrics text format.
     pub async fn metrics(&self) -> Result<String, Error> {
         let request = v1::GetMetricsRequest {};
         let answer = self.ask_first(Effect::Repeatable, request).await?;
         Ok(answer.text)
     }
 
-    /// Makes the active node hand over to another one.
+    /// Transfers leadership from the active node to another node.
     pub async fn step_down(&self) -> Result<(), Error> {
         let request = v1::StepDownRequest {};
         self.ask(Effect::Once, request).await?;

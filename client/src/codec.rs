@@ -1,4 +1,4 @@
-//! Messages as they are on the wire. All methods share one codec, so that what sends them is compiled once.
+//! A pass-through gRPC codec. All methods share it, so that the sending code is compiled once.
 
 use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::{
@@ -6,7 +6,7 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-/// Bytes in both directions.
+/// Sends and receives messages as raw bytes.
 pub(crate) struct BytesCodec;
 
 impl Codec for BytesCodec {

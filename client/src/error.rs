@@ -1,5 +1,5 @@
-//! What a call can end with. It must never hold a secret: messages come from the server,
-//! which has the same rule, or from the transport, which doesn't know our fields.
+//! The SDK's error type. Errors never contain secrets: messages come from the server, which follows
+//! the same rule, or from the transport, which does not see message fields.
 
 use std::{collections::BTreeMap, error::Error as StdError, fmt, time::Duration};
 
@@ -8,45 +8,46 @@ use tonic_types::StatusExt;
 
 use crate::retry::{Effect, may_repeat};
 
-/// The domain of our error details.
+/// The domain of Tenure's error details.
 pub(crate) const DOMAIN: &str = "tenure";
-/// Where an answer carries the id under which the server logged the request.
+/// The response header with the ID under which the server logged the request.
 pub(crate) const REQUEST_ID: &str = "x-request-id";
-/// The key of the error details that says whether the call was carried out.
+/// The error metadata key that states whether the call was applied.
 pub(crate) const APPLIED: &str = "applied";
-/// The [reason](Error::reason) with which a token is refused that is unknown, expired or revoked.
+/// The error [reason](Error::reason) for a token that is unknown, expired or revoked.
 pub const INVALID_TOKEN: &str = "INVALID_TOKEN";
 
-/// Where an error comes from.
+/// The category of an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// The client can't be used like this: an address, a certificate, a value.
+    /// The client's configuration or an argument is invalid.
     Config,
-    /// The call was never sent: no connection.
+    /// No connection could be opened, so the call was never sent.
     Connect,
-    /// The connection broke while the call was under way.
+    /// The connection failed during the call.
     Transport,
     /// The deadline passed.
     Deadline,
-    /// The server answered, and said no.
+    /// The server returned an error.
     Server,
-    /// The server answered something that its contract doesn't allow.
+    /// The server's response violates the API.
     Protocol,
-    /// The call is done, and its answer waits behind a token: see [`Client::take_wrap_info`](crate::Client::take_wrap_info).
+    /// The call succeeded and its response was wrapped. See
+    /// [`Client::take_wrap_info`](crate::Client::take_wrap_info).
     Wrapped,
 }
 
-/// Whether a call that failed may have had an effect.
+/// Whether a failed call may have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// It had none.
+    /// The call was not applied.
     No,
-    /// It may have had.
+    /// The call may have been applied.
     Maybe,
 }
 
-/// Why a call failed.
+/// An error from a call.
 #[derive(Clone, Debug)]
 pub struct Error(Box<Facts>);
 
@@ -63,55 +64,55 @@ struct Facts {
 }
 
 impl Error {
-    /// Where it comes from.
+    /// Returns the error's category.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }
 
-    /// The gRPC code; for errors of the client's own, the one that fits.
+    /// Returns the gRPC status code, or the closest one for a client-side error.
     pub fn code(&self) -> Code {
         self.0.code
     }
 
-    /// The server's stable name of the reason, such as `SEALED`.
+    /// Returns the server's stable error reason, such as `SEALED`.
     pub fn reason(&self) -> Option<&str> {
         self.0.reason.as_deref()
     }
 
-    /// Whether events that a watch asks for are gone: list the leases, and watch from behind the
-    /// revision of the first page.
+    /// Returns whether the events that a watch requested have been deleted. If so, list the leases
+    /// and watch from after the first page's revision.
     pub fn is_compacted(&self) -> bool {
         self.reason() == Some("COMPACTED")
     }
 
-    /// Whether the same call may be answered another time or by another node: the cluster can't be
-    /// reached or has no active node for now, or a rate limit asks to wait. (Not whether a change may be
-    /// sent again: see [`Error::applied`].)
+    /// Returns whether the call may succeed later or on another node: the cluster is unreachable,
+    /// has no active node, or is rate limiting. This does not mean that a write is safe to retry;
+    /// see [`Error::applied`].
     pub fn is_transient(&self) -> bool {
         may_repeat(Effect::Repeatable, self) || self.reason() == Some("RATE_LIMITED")
     }
 
-    /// For people.
+    /// Returns the human-readable message.
     pub fn message(&self) -> &str {
         &self.0.message
     }
 
-    /// Whether the call may have had an effect.
+    /// Returns whether the call may have been applied.
     pub fn applied(&self) -> Applied {
         self.0.applied
     }
 
-    /// What else the server's details say.
+    /// Returns the metadata of the server's error details.
     pub fn metadata(&self) -> &BTreeMap<String, String> {
         &self.0.metadata
     }
 
-    /// The address that the call was sent to last.
+    /// Returns the address that the call was last sent to.
     pub fn address(&self) -> Option<&str> {
         self.0.address.as_deref()
     }
 
-    /// The id under which the server logged the request.
+    /// Returns the ID under which the server logged the request.
     pub fn request_id(&self) -> Option<&str> {
         self.0.request_id.as_deref()
     }
@@ -130,11 +131,11 @@ impl Error {
     }
 
     pub(crate) fn wrapped() -> Self {
-        let message = "the answer is wrapped";
+        let message = "the response is wrapped";
         Self::local(ErrorKind::Wrapped, Code::Ok, message, Applied::Maybe)
     }
 
-    /// What a server said of one of many.
+    /// Creates an error from the server's result for one item of a batch.
     pub(crate) fn of_reason(reason: &str, message: &str) -> Self {
         let code = match reason {
             "PERMISSION_DENIED" => Code::PermissionDenied,
@@ -145,9 +146,9 @@ impl Error {
         error
     }
 
-    /// `waited` is over, for one attempt or for the whole call.
+    /// Creates the error for an attempt or a call that timed out after `waited`.
     pub(crate) fn deadline(waited: Duration, address: &str) -> Self {
-        let message = format!("no answer within {} ms", waited.as_millis());
+        let message = format!("timed out after {} ms: the node may be unreachable, overloaded or without a quorum", waited.as_millis());
         let mut error = Self::local(
             ErrorKind::Deadline,
             Code::DeadlineExceeded,
@@ -171,8 +172,8 @@ impl Error {
         }))
     }
 
-    /// Sorts a status: some come from the server, some are made by the transport, and those
-    /// have a source.
+    /// Converts a status from the server or from the transport. Only transport errors have a
+    /// source.
     pub(crate) fn from_status(status: &Status, address: &str) -> Self {
         let mut error = match transport_failure(status) {
             Some((kind, code, applied)) => Self::local(kind, code, chain(status), applied),
@@ -237,7 +238,7 @@ impl fmt::Display for Error {
 
 impl StdError for Error {}
 
-/// Codes that a server gives before it does anything.
+/// Returns whether the server uses this code only before it has changed anything.
 fn had_no_effect(code: Code) -> bool {
     matches!(
         code,
@@ -253,7 +254,7 @@ fn had_no_effect(code: Code) -> bool {
     )
 }
 
-/// What the transport itself says, or nothing when the status is the server's.
+/// Classifies a transport error. Returns `None` if the status came from the server.
 fn transport_failure(status: &Status) -> Option<(ErrorKind, Code, Applied)> {
     let mut source = status.source();
     let mut local = None;
@@ -270,14 +271,14 @@ fn transport_failure(status: &Status) -> Option<(ErrorKind, Code, Applied)> {
     local
 }
 
-/// hyper hands a request back as cancelled when its connection ended before taking it.
+/// Returns whether hyper cancelled the request because the connection closed before it was sent.
 fn never_sent(error: &(dyn StdError + 'static)) -> bool {
     error
         .downcast_ref::<hyper::Error>()
         .is_some_and(hyper::Error::is_canceled)
 }
 
-/// The causes in one line: the transport's own message says only "transport error".
+/// Joins an error's causes into one line, because tonic's own message is only "transport error".
 fn chain(status: &Status) -> String {
     let mut message = String::new();
     let mut source = status.source();

@@ -1,4 +1,4 @@
-//! `grpc.health.v1` of one node.
+//! Health checks of one node, through `grpc.health.v1`.
 
 use tonic::Code;
 use tonic_health::pb::{
@@ -11,21 +11,22 @@ use crate::{
     retry::Effect,
 };
 
-/// How a service of a node is.
+/// The health of a service on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It serves.
+    /// The service is healthy.
     Serving,
-    /// It doesn't serve now.
+    /// The service is currently unhealthy.
     NotServing,
-    /// The node doesn't know such a service, or doesn't know how it is.
+    /// The service or its health is unknown to the node.
     Unknown,
 }
 
 impl Client {
-    /// Asks the node of the first address how it is: `""` = its process and disk,
-    /// `tenure.ready` = it can serve requests, `tenure.active` = it is the active node.
-    /// Needs no token and sends none.
+    /// Checks the health of the node at the first address. Sends no token.
+    ///
+    /// `service` selects the check: `""` for the process and its disk, `tenure.ready` for whether
+    /// it can serve requests, or `tenure.active` for whether it is the active node.
     pub async fn health(&self, service: &str) -> Result<Health, Error> {
         let request = HealthCheckRequest {
             service: service.to_owned(),

@@ -1,5 +1,5 @@
-//! Renewing many leases over one stream, across nodes and failovers. What was sent and not
-//! answered is sent again: renewing twice is as good as once.
+//! Renews many leases over one stream, across failovers. A message without a response is resent,
+//! which is safe because renewal is idempotent.
 
 use std::time::Duration;
 
@@ -19,16 +19,16 @@ use crate::{
     retry::{Effect, backoff, may_repeat},
 };
 
-/// Why the server renewed a lease not, though it can be: the message was full.
+/// The reason for a renewal that was skipped because the message was full.
 pub(crate) const NOT_TRIED: &str = "NOT_TRIED";
-/// The reason with which a node refuses a stream that it has no room for.
+/// The reason with which a node rejects a stream when it is at capacity.
 pub(crate) const TOO_MANY_STREAMS: &str = "TOO_MANY_STREAMS";
 
-/// A keep-alive stream: see [`Client::keep_alive`].
+/// A stream for bulk lease renewal. See [`Client::keep_alive`].
 pub struct KeepAlive {
     client: Client,
     open: Option<Open>,
-    /// Whether it goes on trying where a node has no room for another stream.
+    /// Whether to keep retrying when a node has reached its stream limit.
     waits_for_room: bool,
 }
 
@@ -39,8 +39,7 @@ struct Open {
 }
 
 impl Client {
-    /// A stream over which leases are renewed by the thousand. It is opened with the first
-    /// renewal.
+    /// Returns a stream for renewing leases in bulk. It connects on the first renewal.
     pub fn keep_alive(&self) -> KeepAlive {
         KeepAlive {
             client: self.clone(),
@@ -51,18 +50,19 @@ impl Client {
 }
 
 impl KeepAlive {
-    /// Fails at the first node that has no room for it: its owner has another way to renew.
+    /// Makes the stream fail as soon as a node is at its stream limit, for callers that have a
+    /// fallback.
     pub(crate) fn without_waiting_for_room(mut self) -> Self {
         self.waits_for_room = false;
         self
     }
 
-    /// Renews leases, in as many messages as it takes, and says of each what came of it, in
-    /// order. No lease may be named twice.
+    /// Renews leases, in as many messages as needed, and returns one result per lease in order. The
+    /// leases must be distinct.
     ///
     /// # Errors
-    /// What a second try can't mend, or the client's deadline has passed: some of the leases may
-    /// be renewed. What is wrong with a single lease is in its answer.
+    /// Fails on a non-retryable error or at the client's deadline, in which case some leases may
+    /// have been renewed. The failure of a single lease is reported in its result.
     pub async fn renew(
         &mut self,
         renewals: Vec<v1::LeaseRenewal>,
@@ -70,7 +70,7 @@ impl KeepAlive {
         self.renew_within(renewals, self.client.deadline()).await
     }
 
-    /// The same with another deadline.
+    /// Like [`Self::renew`], with another deadline.
     pub(crate) async fn renew_within(
         &mut self,
         renewals: Vec<v1::LeaseRenewal>,
@@ -87,23 +87,23 @@ impl KeepAlive {
                 tokens: Vec::new(),
             };
             let left = end.saturating_duration_since(Instant::now());
-            // The rest of a message that was full is sent again.
+            // Leases that did not fit are sent again in the next message.
             let tried = self.exchange(&message, left).await?.results.into_iter();
             let before = results.len();
             results.extend(tried.take_while(|result| result.reason != NOT_TRIED));
             if results.len() == before {
-                return Err(Error::protocol("no lease of a message was tried"));
+                return Err(Error::protocol("the server attempted none of the renewals in a message"));
             }
         }
         Ok(results)
     }
 
-    /// Sends one message, which may name tokens that it acts for, and gives its answer, which has as many
-    /// parts. Sent again over nodes and failovers: renewing twice is as good as once.
+    /// Sends one message, which may also act for other tokens, and returns a response with one
+    /// result per entry. The message is resent across failovers, because renewal is idempotent.
     ///
     /// # Errors
-    /// What a second try can't mend, or the deadline has passed. What is wrong with a single lease or a
-    /// token that is named is in its part of the answer.
+    /// Fails on a non-retryable error or at the deadline. The failure of a single lease or token is
+    /// reported in its result.
     pub async fn exchange(
         &mut self,
         message: &v1::KeepAliveRequest,
@@ -115,7 +115,7 @@ impl KeepAlive {
             let left = last_start.saturating_duration_since(Instant::now());
             let error = match self.send(message.clone(), left).await {
                 Ok(answer) if is_answered(message, &answer) => return Ok(answer),
-                Ok(_) => return Err(Error::protocol("an answer for each lease was asked for")),
+                Ok(_) => return Err(Error::protocol("the server's response does not have one result per renewal")),
                 Err(error) => error,
             };
             self.open = None;
@@ -143,14 +143,14 @@ impl KeepAlive {
         message: v1::KeepAliveRequest,
         left: Duration,
     ) -> Result<v1::KeepAliveResponse, Error> {
-        // It is put back with its answer alone: the answer to a call that was given up must not be
-        // taken for that of the next one.
+        // Put the stream back only after its response arrives, so that the response to a cancelled
+        // call is never mistaken for the next one.
         let mut open = match self.open.take() {
             Some(open) => open,
             None => self.reopen(left).await?,
         };
         let wait = Duration::from_millis(KEEP_ALIVE_ANSWER_MS).min(left);
-        // A stream that ended says why where answers are read.
+        // If the stream has closed, reading the response reports why.
         let _ = open.send.send(message).await;
         match timeout(wait, open.answers.message()).await {
             Ok(Ok(Some(answer))) => {
@@ -158,7 +158,7 @@ impl KeepAlive {
                 Ok(answer)
             }
             Ok(Ok(None)) => {
-                let ended = Status::new(Code::Unavailable, "the stream ended");
+                let ended = Status::new(Code::Unavailable, "the server closed the stream");
                 Err(Error::from_status(&ended, &open.address))
             }
             Ok(Err(status)) => Err(Error::from_status(&status, &open.address)),
@@ -184,7 +184,7 @@ impl KeepAlive {
     }
 }
 
-/// Whether there is an answer to each part of a message.
+/// Returns whether the response has a result for every entry of the message.
 fn is_answered(message: &v1::KeepAliveRequest, answer: &v1::KeepAliveResponse) -> bool {
     let mut tokens = message.tokens.iter().zip(&answer.tokens);
     answer.results.len() == message.renewals.len()

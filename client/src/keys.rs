@@ -1,34 +1,34 @@
-//! The calls of `KeyService`.
+//! `KeyService` calls.
 
 use tenure_proto::v1::{self, RekeyTarget};
 
 use crate::{call::Client, error::Error, retry::Effect};
 
-/// What the answer must hold.
+/// Unwraps a response's status, which is required.
 fn known<T>(part: Option<T>) -> Result<T, Error> {
-    part.ok_or_else(|| Error::protocol("the server's answer lacks a status"))
+    part.ok_or_else(|| Error::protocol("the server's response has no status"))
 }
 
 impl Client {
-    /// Adds a barrier key, which seals all that is written from then on.
+    /// Adds a barrier key, which encrypts all later writes.
     pub async fn rotate(&self) -> Result<(), Error> {
         self.ask(Effect::Once, v1::RotateRequest {}).await?;
         Ok(())
     }
 
-    /// Shows the barrier key's term.
+    /// Returns the status of the current barrier key.
     pub async fn key_status(&self) -> Result<v1::GetKeyStatusResponse, Error> {
         self.ask(Effect::Repeatable, v1::GetKeyStatusRequest {})
             .await
     }
 
-    /// Shows when keys are rotated by themselves.
+    /// Returns the settings for automatic key rotation.
     pub async fn rotation_config(&self) -> Result<v1::GetRotationConfigResponse, Error> {
         let request = v1::GetRotationConfigRequest {};
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// Changes that; what isn't given stays.
+    /// Updates the settings for automatic key rotation. Omitted fields keep their values.
     pub async fn write_rotation_config(
         &self,
         request: v1::WriteRotationConfigRequest,
@@ -37,7 +37,7 @@ impl Client {
         Ok(())
     }
 
-    /// Begins to make shares anew.
+    /// Starts a rekey, which replaces the key shares.
     pub async fn start_rekey(
         &self,
         request: v1::StartRekeyRequest,
@@ -45,7 +45,7 @@ impl Client {
         known(self.ask(Effect::Once, request).await?.status)
     }
 
-    /// Shows how far a rekey is.
+    /// Returns the progress of a rekey.
     pub async fn rekey_status(&self, target: RekeyTarget) -> Result<v1::RekeyStatus, Error> {
         let request = v1::GetRekeyRequest {
             target: target.into(),
@@ -53,8 +53,8 @@ impl Client {
         known(self.ask(Effect::Repeatable, request).await?.status)
     }
 
-    /// Gives a share in force. Keep the shares that the last one is answered with: they are
-    /// shown once.
+    /// Submits one of the current key shares. The response to the last one contains the new shares.
+    /// Save them, because they are returned only once.
     pub async fn update_rekey(
         &self,
         target: RekeyTarget,
@@ -69,7 +69,7 @@ impl Client {
         self.ask(Effect::Once, request).await
     }
 
-    /// Gives a rekey up. Without a token, its nonce is needed.
+    /// Cancels a rekey. The nonce is required if the client has no token.
     pub async fn cancel_rekey(&self, target: RekeyTarget, nonce: &str) -> Result<(), Error> {
         let request = v1::CancelRekeyRequest {
             target: target.into(),
@@ -79,7 +79,7 @@ impl Client {
         Ok(())
     }
 
-    /// Shows how far the proof of new shares is.
+    /// Returns the progress of verifying the new shares.
     pub async fn rekey_verification(
         &self,
         target: RekeyTarget,
@@ -90,7 +90,7 @@ impl Client {
         known(self.ask(Effect::Repeatable, request).await?.status)
     }
 
-    /// Gives a new share, to prove it.
+    /// Submits one of the new shares for verification.
     pub async fn verify_rekey(
         &self,
         target: RekeyTarget,
@@ -105,7 +105,7 @@ impl Client {
         self.ask(Effect::Once, request).await
     }
 
-    /// Begins the proof of new shares again.
+    /// Restarts the verification of the new shares.
     pub async fn reset_rekey_verification(
         &self,
         target: RekeyTarget,
@@ -118,7 +118,7 @@ impl Client {
         known(self.ask(Effect::Once, request).await?.status)
     }
 
-    /// Shows the encrypted shares that were kept at a rekey.
+    /// Returns the encrypted shares that a rekey backed up.
     pub async fn rekey_backup(
         &self,
         target: RekeyTarget,
@@ -129,7 +129,7 @@ impl Client {
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// Deletes them.
+    /// Deletes the backup of encrypted shares.
     pub async fn delete_rekey_backup(&self, target: RekeyTarget) -> Result<(), Error> {
         let request = v1::DeleteRekeyBackupRequest {
             target: target.into(),
@@ -138,7 +138,7 @@ impl Client {
         Ok(())
     }
 
-    /// Begins to make a root token. Without a one-time password the server makes one.
+    /// Starts generating a root token. If `otp` is empty, the server generates a one-time password.
     pub async fn start_generate_root(
         &self,
         otp: &str,
@@ -150,7 +150,8 @@ impl Client {
         .await
     }
 
-    /// As [`Client::start_generate_root`], also with a PGP key in the place of the password.
+    /// Like [`Client::start_generate_root`], but also accepts a PGP key instead of a one-time
+    /// password.
     pub async fn start_generate_root_with(
         &self,
         request: v1::StartGenerateRootRequest,
@@ -158,13 +159,13 @@ impl Client {
         self.ask(Effect::Once, request).await
     }
 
-    /// Shows how far the making of a root token is.
+    /// Returns the progress of root token generation.
     pub async fn generate_root_status(&self) -> Result<v1::GenerateRootStatus, Error> {
         let request = v1::GetGenerateRootRequest {};
         known(self.ask(Effect::Repeatable, request).await?.status)
     }
 
-    /// Gives a share in force; the last one makes the token.
+    /// Submits one of the current key shares. Reaching the threshold generates the root token.
     pub async fn update_generate_root(
         &self,
         nonce: &str,
@@ -177,7 +178,7 @@ impl Client {
         self.ask(Effect::Once, request).await
     }
 
-    /// Gives the making of a root token up. Without a token, its nonce is needed.
+    /// Cancels root token generation. The nonce is required if the client has no token.
     pub async fn cancel_generate_root(&self, nonce: &str) -> Result<(), Error> {
         let request = v1::CancelGenerateRootRequest {
             nonce: nonce.to_owned(),

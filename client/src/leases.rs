@@ -1,4 +1,4 @@
-//! The calls of `LeaseService`.
+//! `LeaseService` calls.
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
@@ -12,9 +12,8 @@ pub(crate) fn service(channel: Channel) -> LeaseServiceClient<Channel> {
 }
 
 impl Client {
-    /// Puts something on lease for the client's token. With a `request_id` the call is sent
-    /// again even where the first one may have been carried out; without, only where it was
-    /// not.
+    /// Grants a lease to the client's token. An attempt that may have been applied is retried only
+    /// if the request has a `request_id`.
     pub async fn grant_lease(
         &self,
         request: v1::GrantLeaseRequest,
@@ -23,7 +22,7 @@ impl Client {
         self.ask(effect, request).await
     }
 
-    /// Shows a lease; its payload, too, where it belongs to the client's token.
+    /// Returns a lease. The payload is included if the lease belongs to the client's token.
     pub async fn lookup_lease(&self, lease_id: &str) -> Result<v1::LeaseInfo, Error> {
         let request = v1::LookupLeaseRequest {
             lease_id: lease_id.to_owned(),
@@ -31,10 +30,10 @@ impl Client {
         let answer = self.ask(Effect::Repeatable, request).await?;
         answer
             .lease
-            .ok_or_else(|| Error::protocol("the server's answer holds no lease"))
+            .ok_or_else(|| Error::protocol("the server's response has no lease"))
     }
 
-    /// Reads what is on a lease, whose ever it is, with the lease: for who has read on
+    /// Returns a lease with its payload, regardless of its owner. Requires `read` on
     /// `sys/leases/payload/<lease id>`.
     pub async fn read_lease_payload(&self, lease_id: &str) -> Result<v1::LeaseInfo, Error> {
         let request = v1::ReadLeasePayloadRequest {
@@ -43,11 +42,11 @@ impl Client {
         let answer = self.ask(Effect::Repeatable, request).await?;
         answer
             .lease
-            .ok_or_else(|| Error::protocol("the server's answer holds no lease"))
+            .ok_or_else(|| Error::protocol("the server's response has no lease"))
     }
 
-    /// Extends a lease's life: to `increment` from now where the server allows it, to its
-    /// creation TTL without. The answer says what was granted.
+    /// Renews a lease for `increment` from now, or for its creation TTL if that is `None`. The
+    /// server may grant less; the response has the granted TTL.
     pub async fn renew_lease(
         &self,
         lease_id: &str,
@@ -60,7 +59,7 @@ impl Client {
         self.ask(Effect::Once, request).await
     }
 
-    /// Ends a lease.
+    /// Revokes a lease.
     pub async fn revoke_lease(&self, lease_id: &str) -> Result<(), Error> {
         let request = v1::RevokeLeaseRequest {
             lease_id: lease_id.to_owned(),
@@ -86,13 +85,14 @@ impl Client {
             force: false,
             no_wait: false,
         };
-        // A second one would end what was granted in between.
+        // A retry would also revoke leases that were granted in between.
         self.ask(Effect::Once, request).await
     }
 
-    /// A page of the leases under a prefix (empty: all). `page_size` 0: the server's
-    /// default. The first page has the empty `page_token`, the next one what the page before
-    /// named.
+    /// Returns a page of the leases under a prefix, which may be empty to match all.
+    ///
+    /// A `page_size` of 0 selects the server's default. Pass an empty `page_token` for the first
+    /// page, and then each response's `next_page_token`.
     pub async fn list_leases(
         &self,
         prefix: &str,
@@ -108,7 +108,8 @@ impl Client {
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// The same for the leases of all tokens on which the client's token may read what there is.
+    /// Like [`Client::list_leases`], but lists the leases of all tokens whose payloads the client
+    /// may read.
     pub async fn list_readable_leases(
         &self,
         prefix: &str,
@@ -125,8 +126,8 @@ impl Client {
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// Ends the leases under a prefix, whatever the system says that made what is on lease: for
-    /// tokens with sudo.
+    /// Revokes the leases under a prefix, even if the external system fails to revoke their
+    /// credentials. Requires `sudo`.
     pub async fn revoke_force(&self, prefix: &str) -> Result<(), Error> {
         let request = v1::RevokePrefixRequest {
             prefix: prefix.to_owned(),
@@ -137,8 +138,8 @@ impl Client {
         Ok(())
     }
 
-    /// How many leases there are under a prefix (empty: all), counted part by part. Each
-    /// part is a call with a deadline of its own.
+    /// Counts the leases under a prefix, which may be empty to match all. Each page is a separate
+    /// call with its own deadline.
     pub async fn count_leases(&self, prefix: &str) -> Result<u64, Error> {
         let (count, _) = self
             .count_leases_by(prefix, v1::CountLeasesBy::Unspecified)
@@ -146,7 +147,7 @@ impl Client {
         Ok(count)
     }
 
-    /// The same, and how many there are by token or by path, those with the most first.
+    /// Like [`Client::count_leases`], but also returns the counts per group, largest first.
     pub async fn count_leases_by(
         &self,
         prefix: &str,

@@ -1,12 +1,14 @@
-//! Client of a Tenure cluster. One [`Client`] knows several addresses: a call goes to the
-//! one that served last, and to the next where that is down. Every call ends within its
-//! deadline. It must never send a call a second time that may already have been carried
-//! out, unless that call changes nothing or carries a request id.
+//! The Rust SDK for Tenure.
+//!
+//! A [`Client`] takes several node addresses. It sends each call to the node that last responded,
+//! and fails over to the next one if that node is down. Every call returns within its deadline. A
+//! call that may already have been applied is never resent, unless it is read-only or has a request
+//! ID.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), tenure_client::Error> {
 //! use std::time::Duration;
-//! use tenure_client::{Client, Secret, lasting, proto};
+//! use tenure_client::{Client, Secret, proto, proto_duration};
 //!
 //! let client = Client::builder()
 //!     .addresses(["https://tenure-0:8200", "https://tenure-1:8200"])
@@ -16,11 +18,11 @@
 //! let child = client
 //!     .create_token(proto::CreateTokenRequest {
 //!         policies: vec!["default".into()],
-//!         ttl: lasting(Duration::from_secs(3600)),
+//!         ttl: proto_duration(Duration::from_secs(3600)),
 //!         ..Default::default()
 //!     })
 //!     .await?;
-//! println!("made the token with the accessor {}", child.accessor);
+//! println!("created a token with accessor {}", child.accessor);
 //! # Ok(())
 //! # }
 //! ```
@@ -35,8 +37,8 @@
 //! # }
 //! ```
 //!
-//! A [`Renewer`] keeps the client's token and its leases alive, over failovers, and says when it is
-//! time to log in again:
+//! A [`Renewer`] renews the client's token and leases in the background, across failovers, and
+//! reports when it is time to log in again:
 //!
 //! ```no_run
 //! # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -49,11 +51,11 @@
 //!         ..Default::default()
 //!     })
 //!     .await?;
-//! renewer.keep(lease.lease_id, None)?;
+//! renewer.add_lease(lease.lease_id, None)?;
 //! loop {
 //!     match renewer.next().await {
 //!         (Renewable::Token, RenewalEvent::ReachedMax { .. } | RenewalEvent::Gone { .. }) => break, // log in again
-//!         (Renewable::Lease(id), RenewalEvent::Gone { reason }) => println!("{id} is gone: {reason}"),
+//!         (Renewable::Lease(id), RenewalEvent::Gone { reason }) => println!("lost lease {id}: {reason}"),
 //!         _ => {}
 //!     }
 //! }
@@ -61,7 +63,7 @@
 //! # }
 //! ```
 //!
-//! [`Client::watch`] shows what happens to leases, and resumes where it was on another node:
+//! [`Client::watch`] streams lease events, and resumes on another node after a failure:
 //!
 //! ```no_run
 //! # async fn example(client: tenure_client::Client) -> Result<(), tenure_client::Error> {
@@ -74,7 +76,7 @@
 //! loop {
 //!     for event in watch.next().await?.events {
 //!         if let (LeaseEventKind::Expired, Some(Subject::LeaseId(id))) = (event.kind(), &event.subject) {
-//!             println!("{id} is free again");
+//!             println!("lease {id} expired");
 //!         }
 //!     }
 //! }
@@ -122,7 +124,7 @@ pub use relay::{APPLIED_HEADER, REQUEST_ID_HEADER, Relayed, remove_connection_he
 pub use renewer::{GivenLife, Renewable, RenewableKey, RenewalEvent, Renewer};
 pub use seal::InitKeys;
 pub use secret::Secret;
-/// The status codes of gRPC.
+/// gRPC status codes.
 pub use tonic::Code;
 pub use watch::Watch;
 
@@ -134,14 +136,13 @@ pub type Kept = Renewable;
 #[deprecated(note = "renamed to `RenewalEvent`")]
 pub type News = RenewalEvent;
 
-/// The messages of the contract, with what their fields are made of.
+/// The protobuf messages of the API, and the well-known types that they use.
 pub mod proto {
     pub use prost_types::{Duration, Timestamp};
     pub use tenure_proto::{Rpc, v1::*};
 }
 
-/// A duration as the fields of messages take it; one that is longer than they can say is their
-/// longest.
+/// Converts a duration for use in a message field, capped at protobuf's maximum.
 pub fn lasting(duration: std::time::Duration) -> Option<proto::Duration> {
     let longest = proto::Duration {
         seconds: i64::try_from(limits::DURATION_SECONDS_MAX).unwrap_or(i64::MAX),

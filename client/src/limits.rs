@@ -1,52 +1,53 @@
-//! Every bound of the client, with its unit in its name.
+//! The client's limits and timeouts. Each name includes its unit.
 
-/// A call is given up after so long, retries included, unless the caller says otherwise.
+/// The default deadline of a call, including retries.
 pub const DEADLINE_MS: u64 = 10_000;
-/// A connection that isn't there (TLS included) after so long counts as failed.
+/// The default timeout for opening a connection, including the TLS handshake.
 pub const CONNECT_TIMEOUT_MS: u64 = 2_000;
-/// A read that one node hasn't answered after so long is tried at another one.
+/// The default time that a read waits for one node before it tries another.
 pub const READ_ATTEMPT_MS: u64 = 3_000;
-/// A connection with a call under way is checked with a ping every so often.
+/// The interval between pings on a connection that has a call in progress.
 pub const KEEP_ALIVE_INTERVAL_MS: u64 = 5_000;
-/// A ping that isn't answered after so long closes the connection.
+/// The time after which an unanswered ping closes the connection.
 pub const KEEP_ALIVE_TIMEOUT_MS: u64 = 3_000;
-/// The first wait, after every address has failed once.
+/// The first backoff, after every address has failed once.
 pub const BACKOFF_FIRST_MS: u64 = 25;
-/// The longest wait between two rounds over the addresses.
+/// The maximum backoff between rounds over the addresses.
 pub const BACKOFF_MAX_MS: u64 = 1_000;
-/// A watch that says nothing for so long (the server says how far it is every 5 s) is resumed.
+/// The silence after which a watch reconnects. The server reports progress every 5 seconds.
 pub const WATCH_SILENT_MS: u64 = 20_000;
-/// A message of a keep-alive that isn't answered within so long is sent again.
+/// The time after which a `KeepAlive` message without a response is resent.
 pub const KEEP_ALIVE_ANSWER_MS: u64 = 12_000;
-/// Most leases that one message of a keep-alive names: the server's bound.
+/// The server's limit on leases per `KeepAlive` message.
 pub const KEEP_ALIVE_LEASES_MAX: usize = 256;
-/// The longest duration of the contract (google.protobuf.Duration's bound).
+/// The maximum of `google.protobuf.Duration`.
 pub const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
-/// Most leases that one renewer keeps, and most news that wait to be read before it takes no more.
+/// The maximum number of leases in one renewer, and of unread events before it rejects new leases.
 pub const RENEWER_LEASES_MAX: usize = 100_000;
-/// What a renewal leaves of a life, if that is long enough: a failover fits in.
+/// The time before expiry that a renewal leaves for a failover, if the TTL is long enough.
 pub const RENEWAL_ROOM_MS: u64 = 5_000;
-/// The shortest time that one try of a renewal gets.
+/// The minimum timeout of one renewal attempt.
 pub const RENEWAL_TRY_MS_MIN: u64 = 1_000;
-/// The longest.
+/// The maximum timeout of one renewal attempt.
 pub const RENEWAL_TRY_MS_MAX: u64 = 10_000;
-/// The wait after the first failed renewal.
+/// The backoff after the first failed renewal.
 pub const RENEWAL_RETRY_FIRST_MS: u64 = 100;
-/// The longest wait after a failed renewal, of what lives long.
+/// The maximum backoff after a failed renewal, when expiry is far off.
 pub const RENEWAL_RETRY_MS_MAX: u64 = 30_000;
-/// The longest wait after a failed renewal, of what ends soon.
+/// The maximum backoff after a failed renewal, when expiry is near.
 pub const RENEWAL_RETRY_SOON_MS: u64 = 250;
-/// What its maximum has left no more than this isn't renewed again.
+/// A token or lease that is capped by its max TTL is not renewed again once it has this little time
+/// left.
 pub const RENEWAL_END_MS: u64 = 2_000;
-/// A snapshot that is saved or restored is given up after so long.
+/// The deadline for saving or restoring a snapshot.
 pub const SNAPSHOT_DEADLINE_MS: u64 = 6 * 3_600_000;
-/// Bytes of a snapshot that are sent at a time.
+/// The chunk size of a snapshot upload.
 pub const RESTORE_PIECE_BYTES: usize = 256 << 10;
-/// Pieces of a snapshot that are read ahead.
+/// The number of snapshot chunks that are read ahead.
 pub const RESTORE_PIECES_QUEUED: usize = 2;
-/// A request of somebody else that is passed on gets so long at one node, where it may be sent again.
+/// The time that a repeatable relayed request waits for one node.
 pub const RELAY_ATTEMPT_MS: u64 = 10_000;
-/// Most bytes that are held of an answer that is passed on: the rest of a larger one is handed on as it comes.
+/// The maximum buffered size of a relayed response. The rest of a larger one is streamed.
 pub const RELAY_BYTES_MAX: usize = 1 << 20;
-/// Most bytes of an answer.
+/// The maximum size of a response.
 pub const ANSWER_BYTES_MAX: usize = 16 << 20;

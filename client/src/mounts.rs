@@ -1,23 +1,23 @@
-//! The calls of `MountService`.
+//! `MountService` calls.
 
 use tenure_proto::v1;
 
 use crate::{call::Client, error::Error, retry::Effect};
 
 fn shown(mount: Option<v1::MountInfo>) -> Result<v1::MountInfo, Error> {
-    mount.ok_or_else(|| Error::protocol("the server's answer holds no mount"))
+    mount.ok_or_else(|| Error::protocol("the server's response has no mount"))
 }
 
 impl Client {
-    /// Mounts a secrets engine or an auth method. With a `request_id` the call is sent again even where the
-    /// first one may have been carried out; without, only where it was not.
+    /// Mounts a secrets engine or an auth method. An attempt that may have been applied is retried
+    /// only if the request has a `request_id`.
     pub async fn mount(&self, request: v1::MountRequest) -> Result<v1::MountInfo, Error> {
         let effect = Effect::under(&request.request_id);
         let answer = self.ask(effect, request).await?;
         shown(answer.mount)
     }
 
-    /// Unmounts a secrets engine or an auth method, and deletes all that it holds.
+    /// Unmounts a secrets engine or an auth method, and deletes all its data.
     pub async fn unmount(&self, path: &str) -> Result<v1::UnmountResponse, Error> {
         let request = v1::UnmountRequest {
             path: path.to_owned(),
@@ -25,13 +25,13 @@ impl Client {
         self.ask(Effect::Once, request).await
     }
 
-    /// Changes a mount: what is absent in the request stays.
+    /// Updates a mount's settings. Omitted fields keep their values.
     pub async fn tune_mount(&self, request: v1::TuneMountRequest) -> Result<v1::MountInfo, Error> {
         let answer = self.ask(Effect::Once, request).await?;
         shown(answer.mount)
     }
 
-    /// Moves a mount with all that it holds.
+    /// Moves a mount and its data to another path.
     pub async fn remount(&self, from: &str, to: &str) -> Result<v1::MountInfo, Error> {
         let request = v1::RemountRequest {
             from: from.to_owned(),
@@ -41,14 +41,14 @@ impl Client {
         shown(answer.mount)
     }
 
-    /// All mounts, sorted by path.
+    /// Lists all mounts, sorted by path.
     pub async fn list_mounts(&self) -> Result<Vec<v1::MountInfo>, Error> {
         let request = v1::ListMountsRequest::default();
         let answer = self.ask(Effect::Repeatable, request).await?;
         Ok(answer.mounts)
     }
 
-    /// The mounts of auth methods, sorted by path.
+    /// Lists the auth methods, sorted by path.
     pub async fn list_auth_methods(&self) -> Result<Vec<v1::MountInfo>, Error> {
         let request = v1::ListMountsRequest {
             listing: v1::MountListing::Auth.into(),
@@ -57,7 +57,7 @@ impl Client {
         Ok(answer.mounts)
     }
 
-    /// Help about the path of a mount, for people.
+    /// Returns the help text for a mount or one of its paths.
     pub async fn path_help(&self, path: &str) -> Result<String, Error> {
         let request = v1::GetPathHelpRequest {
             path: path.to_owned(),
@@ -66,7 +66,7 @@ impl Client {
         Ok(answer.text)
     }
 
-    /// The mount that answers for a path.
+    /// Returns the mount that serves a path.
     pub async fn get_mount(&self, path: &str) -> Result<v1::MountInfo, Error> {
         let request = v1::GetMountRequest {
             path: path.to_owned(),

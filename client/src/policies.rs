@@ -1,35 +1,35 @@
-//! The calls of `PolicyService`.
+//! `PolicyService` calls.
 
 use tenure_proto::v1::{self, get_capabilities_request::Target};
 
 use crate::retry::Effect;
 use crate::{call::Client, error::Error, secret::Secret};
 
-/// Whose capabilities are asked for.
+/// The token whose capabilities to check.
 #[derive(Clone, Copy, Debug)]
 pub enum CapabilitiesOf<'a> {
     /// The client's own token.
     Caller,
-    /// The token of this id.
+    /// The given token.
     Token(&'a Secret),
-    /// The token of this accessor.
+    /// The token with this accessor.
     Accessor(&'a str),
 }
 
 impl Client {
-    /// Writes a policy, new or anew: HCL or JSON. The answer is what its writer should know, such as
-    /// rules that grant nothing as things are.
+    /// Creates or replaces a policy, written in HCL or JSON. Returns warnings, such as about rules
+    /// that currently grant nothing.
     pub async fn write_policy(&self, name: &str, policy: &str) -> Result<Vec<String>, Error> {
         let request = v1::WritePolicyRequest {
             name: name.to_owned(),
             policy: policy.to_owned(),
         };
-        // Twice is as good as once, unless somebody else writes in between.
+        // Not repeatable: a retry could overwrite another client's write.
         let answer = self.ask(Effect::Once, request).await?;
         Ok(answer.warnings)
     }
 
-    /// The text of a policy.
+    /// Returns the text of a policy.
     pub async fn read_policy(&self, name: &str) -> Result<String, Error> {
         let request = v1::ReadPolicyRequest {
             name: name.to_owned(),
@@ -38,7 +38,7 @@ impl Client {
         Ok(answer.policy)
     }
 
-    /// The names of all policies, sorted.
+    /// Lists all policy names, sorted.
     pub async fn list_policies(&self) -> Result<Vec<String>, Error> {
         let (mut names, mut page_token) = (Vec::new(), String::new());
         loop {
@@ -56,7 +56,7 @@ impl Client {
         }
     }
 
-    /// Deletes a policy. One that doesn't exist is no error.
+    /// Deletes a policy. Succeeds even if it does not exist.
     pub async fn delete_policy(&self, name: &str) -> Result<(), Error> {
         let request = v1::DeletePolicyRequest {
             name: name.to_owned(),
@@ -65,7 +65,7 @@ impl Client {
         Ok(())
     }
 
-    /// What a token may do with paths, in their order.
+    /// Returns a token's capabilities on each path, in order.
     pub async fn capabilities(
         &self,
         of: CapabilitiesOf<'_>,
@@ -74,7 +74,8 @@ impl Client {
         self.ask_capabilities(of, paths, false).await
     }
 
-    /// The same with the rules that decide, for who may read the policies of that token.
+    /// Like [`Client::capabilities`], but also returns the deciding rules. Requires permission to
+    /// read the token's policies.
     pub async fn explain_capabilities(
         &self,
         of: CapabilitiesOf<'_>,

@@ -1,4 +1,4 @@
-//! The calls of `QuotaService`.
+//! `QuotaService` calls.
 
 use tenure_proto::v1;
 
@@ -6,15 +6,15 @@ use crate::retry::Effect;
 use crate::{call::Client, error::Error};
 
 impl Client {
-    /// Sets a rate limit, new or anew.
+    /// Creates or replaces a rate limit.
     pub async fn write_rate_limit(&self, limit: v1::RateLimit) -> Result<(), Error> {
         let request = v1::WriteRateLimitRequest { limit: Some(limit) };
-        // Twice is as good as once, unless somebody else writes in between.
+        // Not repeatable: a retry could overwrite another client's write.
         self.ask(Effect::Once, request).await?;
         Ok(())
     }
 
-    /// A rate limit.
+    /// Returns a rate limit.
     pub async fn read_rate_limit(&self, name: &str) -> Result<v1::RateLimit, Error> {
         let request = v1::ReadRateLimitRequest {
             name: name.to_owned(),
@@ -23,7 +23,7 @@ impl Client {
         Ok(answer.limit.unwrap_or_default())
     }
 
-    /// All rate limits, by name.
+    /// Lists all rate limits, sorted by name.
     pub async fn list_rate_limits(&self) -> Result<Vec<v1::RateLimit>, Error> {
         let (mut limits, mut page_token) = (Vec::new(), String::new());
         loop {
@@ -40,7 +40,7 @@ impl Client {
         }
     }
 
-    /// Removes a rate limit. One that doesn't exist is no error.
+    /// Deletes a rate limit. Succeeds even if it does not exist.
     pub async fn delete_rate_limit(&self, name: &str) -> Result<(), Error> {
         let request = v1::DeleteRateLimitRequest {
             name: name.to_owned(),
@@ -49,7 +49,7 @@ impl Client {
         Ok(())
     }
 
-    /// Sets what holds for all rate limits; `None`: as before.
+    /// Updates the settings shared by all rate limits. `None` keeps the current value.
     pub async fn write_quota_config(
         &self,
         exempt_paths: Option<Vec<String>>,
@@ -63,13 +63,14 @@ impl Client {
         Ok(())
     }
 
-    /// What holds for all rate limits.
+    /// Returns the settings shared by all rate limits.
     pub async fn read_quota_config(&self) -> Result<v1::ReadQuotaConfigResponse, Error> {
         let request = v1::ReadQuotaConfigRequest {};
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// Sets a lease-count quota, new or anew; says whether what is there has to be counted first.
+    /// Creates or replaces a lease count quota. Returns whether existing leases still have to be
+    /// counted.
     pub async fn write_lease_count(
         &self,
         name: &str,
@@ -88,7 +89,7 @@ impl Client {
         Ok(answer.counting)
     }
 
-    /// A lease-count quota, with its count.
+    /// Returns a lease count quota, with its current count.
     pub async fn read_lease_count(&self, name: &str) -> Result<v1::LeaseCountQuota, Error> {
         let request = v1::ReadLeaseCountRequest {
             name: name.to_owned(),
@@ -97,7 +98,7 @@ impl Client {
         Ok(answer.quota.unwrap_or_default())
     }
 
-    /// All lease-count quotas, by name.
+    /// Lists all lease count quotas, sorted by name.
     pub async fn list_lease_counts(&self) -> Result<Vec<v1::LeaseCountQuota>, Error> {
         let (mut quotas, mut page_token) = (Vec::new(), String::new());
         loop {
@@ -114,7 +115,7 @@ impl Client {
         }
     }
 
-    /// Removes a lease-count quota. One that doesn't exist is no error.
+    /// Deletes a lease count quota. Succeeds even if it does not exist.
     pub async fn delete_lease_count(&self, name: &str) -> Result<(), Error> {
         let request = v1::DeleteLeaseCountRequest {
             name: name.to_owned(),

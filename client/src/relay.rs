@@ -1,5 +1,5 @@
-//! Passes on requests of others as they came, over the connections of the client's own calls. It must never
-//! send one again that may have been carried out, unless its sender says that it is repeatable.
+//! Relays other clients' requests unchanged over this client's connections. A request that may have
+//! been applied is never resent, unless the caller marks it as repeatable.
 
 use std::{
     collections::HashMap,
@@ -26,13 +26,15 @@ use crate::{
     retry::Effect,
 };
 
-/// By this header a refusal over HTTP says whether the call may have been carried out: "no" or "maybe".
+/// The HTTP response header that states whether a failed call may have been applied: "no" or
+/// "maybe".
 pub const APPLIED_HEADER: &str = "x-tenure-applied";
-/// Under the id in this header a call over HTTP is carried out once, however often it is sent.
+/// The HTTP request header for an idempotency key. A call is applied once per key, however often it
+/// is sent.
 pub const REQUEST_ID_HEADER: &str = "x-tenure-request-id";
 
 const GRPC_TIMEOUT: &str = "grpc-timeout";
-/// What is said of one connection alone.
+/// Headers that apply to a single connection.
 const OF_CONNECTION: [&str; 8] = [
     "connection",
     "content-length",
@@ -44,23 +46,23 @@ const OF_CONNECTION: [&str; 8] = [
     "upgrade",
 ];
 
-/// The answer to a request that was passed on.
+/// The response to a relayed request.
 #[derive(Debug)]
 pub struct Relayed {
-    /// Its status.
+    /// The HTTP status.
     pub status: StatusCode,
-    /// Its headers.
+    /// The response headers.
     pub headers: HeaderMap,
-    /// Its body, or the beginning of a large one.
+    /// The body, or the first part of a large body.
     pub body: Bytes,
-    /// What follows the body.
+    /// The response trailers.
     pub trailers: Option<HeaderMap>,
-    /// The rest of a large body, as it comes.
+    /// The rest of a large body, as a stream.
     pub rest: Option<Body>,
 }
 
 impl Relayed {
-    /// The answer as it goes out.
+    /// Converts this into an HTTP response.
     pub fn into_response(self) -> Response<Body> {
         let body = match (self.rest, self.trailers) {
             (Some(rest), _) => Body::new(Chained {
@@ -82,11 +84,13 @@ impl Relayed {
 }
 
 impl Client {
-    /// Passes a request on, gRPC or HTTP, and reads its answer. The client's own token isn't shown: the request
-    /// has its own. `repeatable`: to send it twice is as good as once. It is given up after `deadline`.
+    /// Relays a gRPC or HTTP request and reads its response, within `deadline`.
+    ///
+    /// The request carries its own token; the client's token is not sent. Set `repeatable` if the
+    /// request is safe to send twice.
     ///
     /// # Errors
-    /// No node has answered. What a node refuses, is an answer.
+    /// Fails if no node responds. An error response from a node is returned as `Ok`.
     pub async fn relay(
         &self,
         request: &Request<Bytes>,
@@ -97,7 +101,7 @@ impl Client {
             true => Effect::Repeatable,
             false => Effect::Once,
         };
-        // A refusal is for the caller to see, if no other node does better.
+        // Save the last error response, to return it if no other node succeeds.
         let refused = Mutex::new(None);
         let send = |channel: Channel, said: tonic::Request<()>| {
             let body = Body::new(Full::new(request.body().clone()));
@@ -120,11 +124,11 @@ impl Client {
         answer.or_else(|error| take(&refused).ok_or(error))
     }
 
-    /// Passes on a request whose body or answer is a stream: neither is held in memory. It goes to another
-    /// node only as long as nobody has read of its body.
+    /// Relays a request whose body or response is streamed, without buffering either. It fails over
+    /// to another node only while none of the body has been read.
     ///
     /// # Errors
-    /// As [`Self::relay`].
+    /// Fails in the same cases as [`Self::relay`].
     pub async fn relay_stream(&self, request: Request<Body>) -> Result<Response<Body>, Error> {
         let (head, body) = request.into_parts();
         let wish = head.headers.get(GRPC_TIMEOUT).cloned();
@@ -136,11 +140,11 @@ impl Client {
             let (head, refused, wish) = (&head, &refused, wish.clone());
             async move {
                 let Some(body) = body else {
-                    return Err(Status::failed_precondition("a part of the body was read"));
+                    return Err(Status::failed_precondition("cannot retry the request because part of its body was already sent"));
                 };
                 drop(take(refused));
                 let mut outgoing = outgoing(head, said.into_parts().0, body);
-                // A stream lives as long as its client wants, and not as one attempt.
+                // A stream is limited by its own client's timeout, not by the attempt's.
                 outgoing.headers_mut().remove(GRPC_TIMEOUT);
                 if let Some(wish) = wish {
                     outgoing.headers_mut().insert(GRPC_TIMEOUT, wish);
@@ -183,7 +187,7 @@ fn put<T>(slot: &Mutex<Option<T>>, value: T) {
     *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(value);
 }
 
-/// The request as it goes to a node, with what each call of the client says.
+/// Builds the outgoing request, adding the client's common metadata.
 fn outgoing<B>(request: &Request<B>, said: MetadataMap, body: Body) -> Request<Body> {
     let mut outgoing = Request::new(body);
     *outgoing.method_mut() = request.method().clone();
@@ -198,7 +202,7 @@ fn outgoing<B>(request: &Request<B>, said: MetadataMap, body: Body) -> Request<B
     outgoing
 }
 
-/// Takes away the headers that are for one connection alone, and are never passed on.
+/// Removes the hop-by-hop headers, which a proxy must not forward.
 pub fn remove_connection_headers(headers: &mut HeaderMap) {
     let named: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)
@@ -228,10 +232,10 @@ async fn exchange(mut channel: Channel, request: Request<Body>) -> Result<Respon
     channel.call(request).await.map_err(failed)
 }
 
-/// Reads an answer to its end, or to the bound.
+/// Buffers a response, up to [`RELAY_BYTES_MAX`].
 async fn read(response: Response<Body>) -> Result<Relayed, Status> {
     let (mut head, mut body) = response.into_parts();
-    // Its length is told anew: what is handed on may be another text.
+    // This also drops the content length, because the caller may change the body.
     remove_connection_headers(&mut head.headers);
     let mut answer = Relayed {
         status: head.status,
@@ -242,8 +246,8 @@ async fn read(response: Response<Body>) -> Result<Relayed, Status> {
     };
     let mut read = BytesMut::new();
     while let Some(frame) = body.frame().await {
-        // It was begun: who asks again may do it twice.
-        let broken = |_| Status::unavailable("the connection broke off within the answer");
+        // The response had started, so the request may have been applied.
+        let broken = |_| Status::unavailable("the connection was lost while reading the response");
         match frame.map_err(broken)?.into_data() {
             Ok(data) if read.is_empty() && body.is_end_stream() => {
                 answer.body = data;
@@ -269,8 +273,8 @@ fn refusal_of(answer: &Relayed) -> Option<Status> {
     }
 }
 
-/// The refusal in the head of an answer. Over HTTP those alone count that say whether the call was carried out:
-/// that a node is sealed, is a good answer to who asks for its health.
+/// Returns the error in a response's head. An HTTP error counts only if it states whether the call
+/// was applied. For example, a 503 from a sealed node is a valid response to a health check.
 fn refusal_in(status: StatusCode, headers: &HeaderMap) -> Option<Status> {
     if let Some(status) = Status::from_header_map(headers) {
         return Some(status).filter(|status| status.code() != Code::Ok);
@@ -286,7 +290,7 @@ fn refusal_in(status: StatusCode, headers: &HeaderMap) -> Option<Status> {
     Some(Status::with_error_details(code, status.as_str(), details))
 }
 
-/// Lends a body to one attempt after the other, until one reads of it.
+/// A request body that is offered to successive attempts until one starts reading it.
 #[derive(Clone)]
 struct Lender {
     body: Arc<Mutex<Option<Body>>>,
@@ -301,7 +305,7 @@ impl Lender {
         }
     }
 
-    /// `None`: it was read of.
+    /// Returns the body for an attempt, or `None` if an earlier attempt has read from it.
     fn lend(&self) -> Option<Body> {
         if self.is_empty {
             return Some(Body::empty());
@@ -343,7 +347,7 @@ impl http_body::Body for Lent {
     }
 }
 
-/// The beginning of a body that was read, and the rest as it comes.
+/// A body that consists of a buffered first part and a streamed rest.
 struct Chained {
     first: Option<Bytes>,
     rest: Body,

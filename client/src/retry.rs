@@ -1,5 +1,5 @@
-//! When a call is sent again, and after which wait. It must never let a change be sent twice
-//! that may have been carried out, unless it carries a request id.
+//! Retry rules and backoff. A write that may have been applied is never resent, unless it has a
+//! request ID.
 
 use std::{
     hash::{BuildHasher, Hasher, RandomState},
@@ -13,17 +13,17 @@ use crate::{
     limits::{BACKOFF_FIRST_MS, BACKOFF_MAX_MS},
 };
 
-/// What sending a call twice would do.
+/// Whether a call is safe to send twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// The same as once: it changes nothing, or carries a request id.
+    /// Safe: the call is read-only or has a request ID.
     Repeatable,
-    /// Perhaps not the same as once.
+    /// Not safe: a second call may have another effect.
     Once,
 }
 
 impl Effect {
-    /// That of a change, which is carried out once under the id of its request, if it has one.
+    /// Returns the idempotency of a write with this request ID, which may be empty.
     pub(crate) fn under(request_id: &str) -> Self {
         match request_id {
             "" => Self::Once,
@@ -32,20 +32,20 @@ impl Effect {
     }
 }
 
-/// Whether the same call may be sent again, to another node or later.
+/// Returns whether a call may be retried after this error.
 pub(crate) fn may_repeat(effect: Effect, error: &Error) -> bool {
     let safe = effect == Effect::Repeatable || error.applied() == Applied::No;
     match error.kind() {
         ErrorKind::Connect => true,
         ErrorKind::Transport | ErrorKind::Deadline => effect == Effect::Repeatable,
-        // More calls don't make room.
+        // Retrying does not help against a quota.
         ErrorKind::Server if matches!(error.reason(), Some("QUOTA_EXCEEDED" | "RATE_LIMITED")) => {
             false
         }
         ErrorKind::Server => match error.code() {
-            // Aborted: other changes kept coming in between.
+            // `Aborted` means that the call conflicted with concurrent writes.
             Code::Unavailable | Code::ResourceExhausted | Code::Aborted => safe,
-            // The node ran out of the time that this attempt gave it.
+            // The node ran out of time for this attempt.
             Code::DeadlineExceeded => effect == Effect::Repeatable,
             _ => false,
         },
@@ -53,8 +53,8 @@ pub(crate) fn may_repeat(effect: Effect, error: &Error) -> bool {
     }
 }
 
-/// The wait after the `round`th pass (from 0) over all addresses: doubling, with a random
-/// half, so that clients that failed together don't come back together.
+/// Returns the backoff after the zero-based `round` over all addresses. It doubles each round, and
+/// half of it is random, so that clients that failed together do not retry together.
 pub(crate) fn backoff(round: u32) -> Duration {
     let full = BACKOFF_FIRST_MS
         .saturating_mul(1 << round.min(16))
@@ -62,12 +62,12 @@ pub(crate) fn backoff(round: u32) -> Duration {
     Duration::from_millis(full / 2 + chance() % (full / 2 + 1))
 }
 
-/// A fresh `RandomState` is seeded at random: enough for jitter.
+/// Returns a random number from a fresh `RandomState`, which is good enough for jitter.
 pub(crate) fn chance() -> u64 {
     RandomState::new().build_hasher().finish()
 }
 
-/// An id for a call that may be sent several times: no other call has it.
+/// Returns a new unique request ID.
 pub(crate) fn request_id() -> String {
     format!("{:016x}{:016x}", chance(), chance())
 }

@@ -1,5 +1,5 @@
-//! The calls of `SealService`. They are about one node, so they go to the first address
-//! and to no other: [`Client::at`] picks another one.
+//! `SealService` calls. They apply to one node, so they go only to the first address. Use
+//! [`Client::at`] to select another node.
 
 use std::fmt;
 
@@ -9,13 +9,13 @@ use zeroize::Zeroizing;
 use crate::retry::Effect;
 use crate::{call::Client, error::Error, secret::Secret};
 
-/// What `init` shows once.
+/// The keys of a new cluster, which the server returns only once.
 pub struct InitKeys {
-    /// The shares of the key.
+    /// The unseal key shares.
     pub shares: Vec<Zeroizing<Vec<u8>>>,
-    /// The first root token.
+    /// The initial root token.
     pub root_token: Secret,
-    /// The shares of the recovery key, where a provider keeps the root key.
+    /// With auto-unseal, the recovery key shares.
     pub recovery_shares: Vec<Zeroizing<Vec<u8>>>,
 }
 
@@ -30,11 +30,12 @@ impl fmt::Debug for InitKeys {
 }
 
 fn known(status: Option<v1::SealStatus>) -> Result<v1::SealStatus, Error> {
-    status.ok_or_else(|| Error::protocol("the server's answer holds no seal status"))
+    status.ok_or_else(|| Error::protocol("the server's response has no seal status"))
 }
 
 impl Client {
-    /// Makes a new cluster out of the node. Keep what it answers: it is shown once.
+    /// Initializes a new cluster on the node. Save the returned keys, because they cannot be
+    /// retrieved again.
     pub async fn init(&self, shares: u32, threshold: u32) -> Result<InitKeys, Error> {
         self.init_with(v1::InitRequest {
             secret_shares: shares,
@@ -44,7 +45,7 @@ impl Client {
         .await
     }
 
-    /// As [`Client::init`], for nodes that a provider opens, too: with recovery shares.
+    /// Like [`Client::init`], with all options, such as recovery shares for auto-unseal.
     pub async fn init_with(&self, request: v1::InitRequest) -> Result<InitKeys, Error> {
         let answer = self.ask_first(Effect::Once, request).await?;
         Ok(InitKeys {
@@ -58,14 +59,14 @@ impl Client {
         })
     }
 
-    /// Shows whether the node is sealed.
+    /// Returns the node's seal status.
     pub async fn seal_status(&self) -> Result<v1::SealStatus, Error> {
         let request = v1::GetSealStatusRequest {};
         let answer = self.ask_first(Effect::Repeatable, request).await?;
         known(answer.status)
     }
 
-    /// Gives the node one share of the key.
+    /// Submits one unseal key share.
     pub async fn unseal(&self, share: &[u8]) -> Result<v1::SealStatus, Error> {
         self.send_unseal(v1::UnsealRequest {
             share: share.to_vec(),
@@ -74,7 +75,7 @@ impl Client {
         .await
     }
 
-    /// Drops the shares that the node has been given so far.
+    /// Discards the key shares submitted so far.
     pub async fn reset_unseal(&self) -> Result<v1::SealStatus, Error> {
         self.send_unseal(v1::UnsealRequest {
             share: Vec::new(),
@@ -84,8 +85,8 @@ impl Client {
     }
 
     async fn send_unseal(&self, request: v1::UnsealRequest) -> Result<v1::SealStatus, Error> {
-        // Not repeatable: the share that completes a wrong set resets the progress, and
-        // sent again it would begin a new attempt.
+        // Not repeatable: the last share of a wrong set resets the progress, and resending it would
+        // start a new attempt.
         let answer = self.ask_first(Effect::Once, request).await?;
         known(answer.status)
     }

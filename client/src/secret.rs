@@ -1,27 +1,26 @@
-//! A secret string. It must never show its content but through [`Secret::expose`].
+//! A secret string, readable only through [`Secret::expose`].
 
 use std::fmt;
 
 use zeroize::Zeroizing;
 
-/// A token, or another secret that is text: `Debug` doesn't show it, and its memory is
-/// wiped when it is dropped. (Copies that the transport makes of a message on its way out
-/// are not wiped.)
+/// A token or other secret string. `Debug` redacts it, and it is zeroized on drop. Copies that the
+/// transport makes while sending are not zeroized.
 #[derive(Clone)]
 pub struct Secret(Zeroizing<String>);
 
 impl Secret {
-    /// Takes a secret over.
+    /// Wraps a secret string.
     pub fn new(secret: impl Into<String>) -> Self {
         Self(Zeroizing::new(secret.into()))
     }
 
-    /// The content: the one way out.
+    /// Returns the secret. This is the only way to read it.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// Whether there is nothing in it.
+    /// Returns whether the secret is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

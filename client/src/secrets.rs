@@ -1,4 +1,4 @@
-//! The calls of `SecretsService`.
+//! `SecretsService` calls.
 
 use tenure_proto::v1;
 
@@ -9,9 +9,10 @@ use crate::{
 };
 
 impl Client {
-    /// Reads a path. `data` holds parameters, a JSON object, for engines that take some; else
-    /// it is empty. See [`v1::ReadResponse::deleted`]. What reading makes, such as the user of a database, is made
-    /// once, however often the call is sent.
+    /// Reads a path. `data` is a JSON object of parameters, or empty if there are none.
+    ///
+    /// A read that creates something, such as a database user, creates it only once even if it is
+    /// retried. For deleted secrets, see [`v1::ReadResponse::deleted`].
     pub async fn read(&self, path: &str, data: &[u8]) -> Result<v1::ReadResponse, Error> {
         let request = v1::ReadRequest {
             path: path.to_owned(),
@@ -21,21 +22,23 @@ impl Client {
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// Writes a path. With a `request_id` the call is sent again even where the first one may
-    /// have been carried out; without, only where it was not.
+    /// Writes a path. An attempt that may have been applied is retried only if the request has a
+    /// `request_id`.
     pub async fn write(&self, request: v1::WriteRequest) -> Result<v1::WriteResponse, Error> {
         let effect = Effect::under(&request.request_id);
         self.ask(effect, request).await
     }
 
-    /// Changes what a path holds by a JSON merge patch; sent again as [`Client::write`] is.
+    /// Applies a JSON merge patch to a path. It is retried like [`Client::write`].
     pub async fn patch(&self, request: v1::PatchRequest) -> Result<v1::PatchResponse, Error> {
         let effect = Effect::under(&request.request_id);
         self.ask(effect, request).await
     }
 
-    /// A page of the names under a path, not sorted. `page_size` 0: the server's default. The
-    /// first page has the empty `page_token`, the next one what the page before named.
+    /// Returns a page of the names under a path, unsorted.
+    ///
+    /// A `page_size` of 0 selects the server's default. Pass an empty `page_token` for the first
+    /// page, and then each response's `next_page_token`.
     pub async fn list(
         &self,
         path: &str,
@@ -50,8 +53,8 @@ impl Client {
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// A page of the secrets in all levels below a path; pages as those of [`Client::list`], but one may
-    /// hold no key and not be the last.
+    /// Returns a page of the secrets below a path, recursively. Pagination works as in
+    /// [`Client::list`], but a page before the last may be empty.
     pub async fn scan(
         &self,
         path: &str,
@@ -66,8 +69,8 @@ impl Client {
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// Deletes a path. It is not sent again where it may have been carried out: what somebody
-    /// wrote in between would go with it.
+    /// Deletes a path. An attempt that may have been applied is not retried, because that could
+    /// delete another client's write.
     pub async fn delete(&self, path: &str) -> Result<v1::DeleteResponse, Error> {
         let request = v1::DeleteRequest {
             path: path.to_owned(),

@@ -1,33 +1,33 @@
-//! The calls of `TokenService` that are about roles, lifetimes and all tokens.
+//! `TokenService` calls for roles, tuning, listing and tidying.
 
 use tenure_proto::v1;
 
 use crate::{call::Client, error::Error, retry::Effect};
 
 impl Client {
-    /// Writes a token role. What the request leaves out stays as it is.
+    /// Creates or updates a token role. Omitted fields keep their values.
     pub async fn write_token_role(&self, request: v1::WriteTokenRoleRequest) -> Result<(), Error> {
-        // Twice is as good as once, unless somebody else writes in between.
+        // Not repeatable: a retry could overwrite another client's write.
         self.ask(Effect::Once, request).await.map(drop)
     }
 
-    /// Shows a token role.
+    /// Returns a token role.
     pub async fn read_token_role(&self, name: &str) -> Result<v1::TokenRole, Error> {
         let name = name.to_owned();
         let request = v1::ReadTokenRoleRequest { name };
         let answer = self.ask(Effect::Repeatable, request).await?;
         let role = answer.role;
-        role.ok_or_else(|| Error::protocol("the server's answer holds no role"))
+        role.ok_or_else(|| Error::protocol("the server's response has no role"))
     }
 
-    /// Deletes a token role. One that doesn't exist is no error.
+    /// Deletes a token role. Succeeds even if it does not exist.
     pub async fn delete_token_role(&self, name: &str) -> Result<(), Error> {
         let name = name.to_owned();
         let request = v1::DeleteTokenRoleRequest { name };
         self.ask(Effect::Once, request).await.map(drop)
     }
 
-    /// The names of all token roles, sorted.
+    /// Lists all token role names, sorted.
     pub async fn list_token_roles(&self) -> Result<Vec<String>, Error> {
         let (mut names, mut page_token) = (Vec::new(), String::new());
         loop {
@@ -45,8 +45,8 @@ impl Client {
         }
     }
 
-    /// A page of those of the cluster's tokens that the request names. A page may be empty before
-    /// the last one.
+    /// Returns a page of the tokens that match the request's filters. A page before the last may be
+    /// empty.
     pub async fn list_tokens(
         &self,
         request: v1::ListAccessorsRequest,
@@ -54,25 +54,27 @@ impl Client {
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// Changes how long tokens live that are made or renewed from now on. What the request leaves
-    /// out stays as it is.
+    /// Sets the default and max TTL for tokens that are created or renewed from now on. Omitted
+    /// fields keep their values.
     pub async fn tune_tokens(&self, request: v1::TuneTokensRequest) -> Result<(), Error> {
         self.ask(Effect::Once, request).await.map(drop)
     }
 
-    /// How long tokens live.
+    /// Returns the default and max TTL of tokens.
     pub async fn token_tuning(&self) -> Result<v1::GetTokenTuningResponse, Error> {
         let request = v1::GetTokenTuningRequest {};
         self.ask(Effect::Repeatable, request).await
     }
 
-    /// What there is to tidy up of tokens, in words.
+    /// Returns descriptions of pending token cleanup. Cleanup is automatic, so this changes
+    /// nothing.
     pub async fn tidy_tokens(&self) -> Result<Vec<String>, Error> {
         let request = v1::TidyTokensRequest {};
         Ok(self.ask(Effect::Repeatable, request).await?.warnings)
     }
 
-    /// What there is to tidy up of leases, in words.
+    /// Returns descriptions of pending lease cleanup. Cleanup is automatic, so this changes
+    /// nothing.
     pub async fn tidy_leases(&self) -> Result<Vec<String>, Error> {
         let request = v1::TidyLeasesRequest {};
         let answer = self.ask(Effect::Repeatable, request).await?;

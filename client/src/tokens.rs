@@ -1,4 +1,4 @@
-//! The calls of `TokenService`.
+//! `TokenService` calls.
 
 use std::time::Duration;
 
@@ -6,30 +6,30 @@ use tenure_proto::v1;
 
 use crate::{call::Client, error::Error, retry::Effect, secret::Secret};
 
-/// A duration as the contract has it.
+/// Converts a duration to protobuf, and fails if it is out of range.
 pub(crate) fn wire(duration: Duration) -> Result<prost_types::Duration, Error> {
     prost_types::Duration::try_from(duration)
-        .map_err(|_| Error::config("a duration is longer than the contract can say"))
+        .map_err(|_| Error::config("the duration is too long for a protobuf Duration"))
 }
 
 fn granted(auth: Option<v1::Auth>) -> Result<v1::Auth, Error> {
-    auth.ok_or_else(|| Error::protocol("the server's answer holds no token"))
+    auth.ok_or_else(|| Error::protocol("the server's response has no token"))
 }
 
 fn found(token: Option<v1::TokenInfo>) -> Result<v1::TokenInfo, Error> {
-    token.ok_or_else(|| Error::protocol("the server's answer holds no token"))
+    token.ok_or_else(|| Error::protocol("the server's response has no token"))
 }
 
 impl Client {
-    /// Makes a token. With a `request_id` the call is sent again even where the first one
-    /// may have been carried out; without, only where it was not.
+    /// Creates a token. An attempt that may have been applied is retried only if the request has a
+    /// `request_id`.
     pub async fn create_token(&self, request: v1::CreateTokenRequest) -> Result<v1::Auth, Error> {
         let effect = Effect::under(&request.request_id);
         let answer = self.ask(effect, request).await?;
         granted(answer.auth)
     }
 
-    /// Shows a token, by the token.
+    /// Returns a token's details.
     pub async fn lookup_token(&self, token: &Secret) -> Result<v1::TokenInfo, Error> {
         let request = v1::LookupTokenRequest {
             token: token.expose().to_owned(),
@@ -38,14 +38,14 @@ impl Client {
         found(answer.token)
     }
 
-    /// Shows the client's own token.
+    /// Returns the details of the client's own token.
     pub async fn lookup_self(&self) -> Result<v1::TokenInfo, Error> {
         let request = v1::LookupSelfRequest {};
         let answer = self.ask(Effect::Repeatable, request).await?;
         found(answer.token)
     }
 
-    /// Shows a token by its accessor, without its id.
+    /// Returns a token's details by accessor, without the token itself.
     pub async fn lookup_accessor(&self, accessor: &str) -> Result<v1::TokenInfo, Error> {
         let request = v1::LookupAccessorRequest {
             accessor: accessor.to_owned(),
@@ -54,8 +54,8 @@ impl Client {
         found(answer.token)
     }
 
-    /// Extends a token's life: to `increment` from now where the server allows it, to its
-    /// creation TTL without.
+    /// Renews a token for `increment` from now, or for its creation TTL if that is `None`. The
+    /// server may grant less.
     pub async fn renew_token(
         &self,
         token: &Secret,
@@ -69,7 +69,7 @@ impl Client {
         granted(answer.auth)
     }
 
-    /// Extends the life of the client's own token.
+    /// Renews the client's own token.
     pub async fn renew_self(&self, increment: Option<Duration>) -> Result<v1::Auth, Error> {
         let request = v1::RenewSelfRequest {
             increment: increment.map(wire).transpose()?,
@@ -78,7 +78,7 @@ impl Client {
         granted(answer.auth)
     }
 
-    /// Extends a token's life by its accessor; the answer doesn't hold the token.
+    /// Renews a token by accessor. The response does not include the token itself.
     pub async fn renew_accessor(
         &self,
         accessor: &str,
@@ -92,8 +92,8 @@ impl Client {
         granted(answer.auth)
     }
 
-    /// Ends a token and its descendants. No error when there is no such token. Answers with the
-    /// server's warnings: there is one when no root token is left.
+    /// Revokes a token and its descendants. Succeeds even if the token does not exist. Returns the
+    /// server's warnings, such as that no root token is left.
     pub async fn revoke_token(&self, token: &Secret) -> Result<Vec<String>, Error> {
         let request = v1::RevokeTokenRequest {
             token: token.expose().to_owned(),
@@ -102,17 +102,17 @@ impl Client {
         Ok(answer.warnings)
     }
 
-    /// Ends the client's own token and its descendants.
-    /// Warnings as [`Client::revoke_token`].
+    /// Revokes the client's own token and its descendants. Returns warnings like
+    /// [`Client::revoke_token`].
     pub async fn revoke_self(&self) -> Result<Vec<String>, Error> {
         let request = v1::RevokeSelfRequest {};
-        // A second one would be refused: the token that it carries is gone.
+        // A retry would be rejected, because its token has been revoked.
         let answer = self.ask(Effect::Once, request).await?;
         Ok(answer.warnings)
     }
 
-    /// Ends a token; its children become orphans and live on.
-    /// Warnings as [`Client::revoke_token`].
+    /// Revokes a token and orphans its children, which stay valid. Returns warnings like
+    /// [`Client::revoke_token`].
     pub async fn revoke_orphan(&self, token: &Secret) -> Result<Vec<String>, Error> {
         let request = v1::RevokeOrphanRequest {
             token: token.expose().to_owned(),
@@ -121,8 +121,8 @@ impl Client {
         Ok(answer.warnings)
     }
 
-    /// Ends the token of an accessor and its descendants. Answers with the server's
-    /// warnings: there is one when no such token was found.
+    /// Revokes a token by accessor, and its descendants. Returns the server's warnings, such as
+    /// that the token was not found.
     pub async fn revoke_accessor(&self, accessor: &str) -> Result<Vec<String>, Error> {
         let request = v1::RevokeAccessorRequest {
             accessor: accessor.to_owned(),
@@ -131,8 +131,10 @@ impl Client {
         Ok(answer.warnings)
     }
 
-    /// A page of the cluster's tokens. `page_size` 0: the server's default. The first page
-    /// has the empty `page_token`, the next one what the page before named.
+    /// Returns a page of the cluster's tokens.
+    ///
+    /// A `page_size` of 0 selects the server's default. Pass an empty `page_token` for the first
+    /// page, and then each response's `next_page_token`.
     pub async fn list_accessors(
         &self,
         page_size: u32,

@@ -1,5 +1,5 @@
-//! Watching what happens to leases, across nodes and failovers. It must never leave out or
-//! repeat an event: it resumes behind the last revision that was wholly shown.
+//! Watches lease events across failovers. A watch resumes after the last fully delivered revision,
+//! so it never skips or repeats an event.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,11 +15,12 @@ use crate::{
     retry::{Effect, backoff, may_repeat},
 };
 
-/// A watch: see [`Client::watch`].
+/// A stream of lease events. See [`Client::watch`].
 pub struct Watch {
     client: Client,
     request: v1::WatchRequest,
-    /// Up to here all is shown; `None` before the first message of a watch from now on.
+    /// The revision up to which all events have been delivered. `None` before the first message, if
+    /// the request has no start revision.
     revision: Option<u64>,
     open: Option<Open>,
 }
@@ -30,7 +31,7 @@ struct Open {
 }
 
 impl Client {
-    /// Watches what happens to leases. Nothing is sent before [`Watch::next`].
+    /// Returns a watch of lease events. It connects on the first call to [`Watch::next`].
     pub fn watch(&self, request: v1::WatchRequest) -> Watch {
         Watch {
             client: self.clone(),
@@ -44,15 +45,14 @@ impl Client {
 }
 
 impl Watch {
-    /// The next message: events, or only how far the watch is. A stream that breaks is resumed,
-    /// at this or at another node, within the client's deadline. Dropping the future loses
-    /// nothing.
+    /// Returns the next message, which has events or only reports progress. A broken stream is
+    /// resumed on any node, within the client's deadline. This method is cancel safe.
     ///
     /// # Errors
-    /// What resuming can't mend: [`Error::is_compacted`] (list the leases and start anew), a
-    /// token or a policy that is gone, a request that is wrong. Where only the deadline has
-    /// passed, or a rate limit refuses ([`Error::is_transient`]), it may be called again and goes on;
-    /// after a rate limit wait a moment.
+    /// Fails permanently if the request is invalid, if the token or its permission is lost, or if
+    /// events were deleted ([`Error::is_compacted`]; list the leases and start a new watch). After
+    /// a timeout or a rate limit ([`Error::is_transient`]), call this method again to continue.
+    /// Wait briefly after a rate limit.
     pub async fn next(&mut self) -> Result<v1::WatchResponse, Error> {
         let last_start = Instant::now() + self.client.deadline();
         let mut failures = 0;
@@ -82,7 +82,8 @@ impl Watch {
         }
     }
 
-    /// Up to which revision all is shown: a watch may be started behind it at any time.
+    /// Returns the revision up to which all events have been delivered. A new watch can start at
+    /// the next one.
     pub fn revision(&self) -> Option<u64> {
         self.revision
     }
@@ -93,13 +94,13 @@ impl Watch {
             self.open = Some(self.reopen().await?);
         }
         let Some(open) = &mut self.open else {
-            return Err(Error::protocol("a watch has no stream"));
+            return Err(Error::protocol("the watch has no open stream"));
         };
         match timeout(silent, open.messages.message()).await {
             Ok(Ok(Some(message))) => Ok(message),
-            // The server always says why: whatever ended it without, it is gone.
+            // The server always closes with a status, so a clean close means that the node is gone.
             Ok(Ok(None)) => {
-                let ended = Status::new(Code::Unavailable, "the stream ended");
+                let ended = Status::new(Code::Unavailable, "the server closed the stream");
                 Err(Error::from_status(&ended, &open.address))
             }
             Ok(Err(status)) => Err(Error::from_status(&status, &open.address)),

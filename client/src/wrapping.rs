@@ -1,4 +1,5 @@
-//! Answers that are wrapped: they wait behind a token of their own, for whoever shows that token first.
+//! Response wrapping. A wrapped response is stored behind a single-use token, and is returned to
+//! the first client that presents the token.
 
 use std::{
     fmt,
@@ -12,14 +13,14 @@ use tonic::metadata::MetadataMap;
 
 use crate::{call::Client, error::Error, retry::Effect, secret::Secret};
 
-/// Metadata that asks for a wrapped answer: for how long, in seconds.
+/// The request metadata that enables wrapping, with the TTL in seconds.
 const WRAP_TTL: &str = "x-vault-wrap-ttl";
-/// Where a wrapped answer says how to get it.
+/// The response metadata that carries the `WrapInfo`.
 const WRAP_INFO: &str = "tenure-wrap-info-bin";
-/// The path that opens what is wrapped.
+/// The logical path for unwrapping.
 const UNWRAP: &str = "sys/wrapping/unwrap";
 
-/// For how long answers are to be wrapped, and where the last one waits.
+/// The wrapping TTL of a client, and the `WrapInfo` of its last response.
 pub(crate) struct Wrapping {
     ttl: Duration,
     info: Mutex<Option<v1::WrapInfo>>,
@@ -34,29 +35,32 @@ impl fmt::Debug for Wrapping {
 }
 
 impl Wrapping {
-    /// Asks for it.
+    /// Adds the metadata that requests wrapping.
     pub(crate) fn ask(&self, metadata: &mut MetadataMap) {
-        // Less than a second would ask for none.
+        // A TTL of zero would disable wrapping, so round up to one second.
         metadata.insert(WRAP_TTL, self.ttl.as_secs().max(1).into());
     }
 
-    /// Notes where an answer waits, and says whether it is wrapped.
+    /// Stores the `WrapInfo` from a response's metadata, and returns whether there was one.
     pub(crate) fn note(&self, metadata: &MetadataMap) -> Result<bool, Error> {
         let Some(info) = metadata.get_bin(WRAP_INFO) else {
             return Ok(false);
         };
         let bytes = info.to_bytes().ok();
         let info = bytes.and_then(|bytes| v1::WrapInfo::decode(bytes).ok());
-        let info = info.ok_or_else(|| Error::protocol("where the answer waits can't be read"))?;
+        let info = info.ok_or_else(|| Error::protocol("failed to decode the response's wrapping information"))?;
         *self.info.lock().unwrap_or_else(PoisonError::into_inner) = Some(info);
         Ok(true)
     }
 }
 
 impl Client {
-    /// Makes a call whose answer is wrapped: it waits for so long, for whoever shows the token of the
-    /// [`v1::WrapInfo`] first. `call` makes it with the client that it is given. Fails where there is nothing to
-    /// wrap: then the call may have been carried out.
+    /// Makes a call with a wrapped response, and returns its wrapping token, which is valid for
+    /// `ttl`. `call` must use the client that it receives.
+    ///
+    /// # Errors
+    /// Fails if the call fails or has no response to wrap. In the latter case, the call may have
+    /// been applied.
     pub async fn wrap<A>(
         &self,
         ttl: Duration,
@@ -67,14 +71,14 @@ impl Client {
         match client.take_wrap_info() {
             Some(info) => Ok(info),
             None => Err(done.err().unwrap_or_else(|| {
-                Error::protocol("the server had nothing to say that could be wrapped")
+                Error::protocol("the server returned no response to wrap")
             })),
         }
     }
 
-    /// The same client for calls whose answers are wrapped. Each ends with an error of the kind
-    /// [`ErrorKind::Wrapped`](crate::ErrorKind::Wrapped), after which [`Client::take_wrap_info`] says where
-    /// the answer waits.
+    /// Returns a copy of the client whose responses are wrapped. Each wrapped call returns an error
+    /// of kind [`ErrorKind::Wrapped`](crate::ErrorKind::Wrapped), after which
+    /// [`Client::take_wrap_info`] returns the wrapping token.
     pub fn with_wrapping(&self, ttl: Duration) -> Client {
         let mut client = self.clone();
         client.settings.wrapping = Some(Arc::new(Wrapping {
@@ -84,43 +88,44 @@ impl Client {
         client
     }
 
-    /// The same client for calls whose answers are not wrapped.
+    /// Returns a copy of the client whose responses are not wrapped.
     pub fn without_wrapping(&self) -> Client {
         let mut client = self.clone();
         client.settings.wrapping = None;
         client
     }
 
-    /// Where the answer to the last call waits, if it was wrapped.
+    /// Takes the wrapping token of the last response, if that was wrapped.
     pub fn take_wrap_info(&self) -> Option<v1::WrapInfo> {
         let wrapping = self.settings.wrapping.as_ref()?;
         let mut info = wrapping.info.lock().unwrap_or_else(PoisonError::into_inner);
         info.take()
     }
 
-    /// Wraps a JSON object of the caller's own for so long.
+    /// Wraps a JSON object behind a token that is valid for `ttl`.
     pub async fn wrap_data(&self, ttl: Duration, data: Vec<u8>) -> Result<v1::WrapInfo, Error> {
         let request = v1::WrapRequest { data };
         self.wrap(ttl, async |client| client.ask(Effect::Once, request).await)
             .await
     }
 
-    /// What is known of a wrapped answer by its token, which it doesn't end.
+    /// Returns a wrapping token's details without consuming it.
     pub async fn lookup_wrapped(&self, token: Secret) -> Result<v1::LookupWrappingResponse, Error> {
-        // Whose own token it is needs no right.
+        // Authenticating with the wrapping token itself needs no permission.
         let client = self.without_wrapping().with_token(token)?;
         let own = v1::LookupWrappingRequest::default();
         client.ask(Effect::Repeatable, own).await
     }
 
-    /// Opens a wrapped answer, and ends its token. It is not sent again where it may have been opened.
+    /// Unwraps a response, which revokes the wrapping token. An attempt that may have succeeded is
+    /// not retried.
     pub async fn open_wrapped(&self, token: Secret) -> Result<v1::WriteResponse, Error> {
         let request = v1::WriteRequest {
             path: UNWRAP.to_owned(),
             data: Vec::new(),
             request_id: String::new(),
         };
-        // Whose own token it is needs no right.
+        // Authenticating with the wrapping token itself needs no permission.
         self.without_wrapping()
             .with_token(token)?
             .write(request)

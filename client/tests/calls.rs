@@ -1,4 +1,4 @@
-//! Failover, retries and deadlines against servers in this process.
+//! Tests failover, retries and deadlines against in-process servers.
 
 #![allow(clippy::unwrap_used)]
 
@@ -19,7 +19,7 @@ fn client<I: IntoIterator<Item = String>>(addresses: I) -> Client {
         .unwrap()
 }
 
-/// An address where nobody listens.
+/// Returns an address with no listener.
 fn dead() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())
@@ -56,7 +56,7 @@ async fn a_node_that_is_unavailable_is_left_for_one_that_serves() {
     client.create_token(request()).await.unwrap();
     client.lookup_self().await.unwrap();
     assert_eq!(sealed.fake.calls(), ["create_token"]);
-    // The one that answered is asked first from then on.
+    // Later calls start at the node that responded.
     assert_eq!(open.fake.calls(), ["create_token", "lookup_self"]);
 }
 
@@ -89,7 +89,7 @@ async fn a_login_shows_no_token_and_puts_the_new_one_into_use() {
     assert!(!format!("{login:?}").contains("canary"));
     let refused = client.login(path, b"{}").await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
-    // A proof may be good for once.
+    // A login is not retried, because credentials may be single-use.
     let lost = refusal(Code::Unavailable, "ACTIVE_NODE_LOST", Some("maybe"));
     server.fake.push(Step::Fail(lost));
     assert!(client.login(path, PROOF.as_bytes()).await.is_err());
@@ -158,13 +158,14 @@ async fn a_write_with_a_request_id_is_sent_again_even_when_its_effect_is_unknown
     );
 }
 
-/// Takes connections and closes each once a call has come in over it.
+/// Starts a server that closes each connection once a call arrives, and returns its URL.
 async fn breaking() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((mut connection, _)) = listener.accept().await {
-            // More than preface, settings and window update: a call's headers are there.
+            // This is more than the HTTP/2 preface, settings and window update, so it includes a
+            // call's headers.
             let mut bytes = [0; 160];
             let _ = connection.read_exact(&mut bytes).await;
         }

@@ -1,4 +1,4 @@
-//! Requests of others that are passed on, against servers in this process.
+//! Tests relaying of requests against in-process servers.
 
 #![allow(clippy::unwrap_used)]
 
@@ -20,7 +20,7 @@ fn client(servers: &[&Running]) -> Client {
     Client::builder().addresses(addresses).build().unwrap()
 }
 
-/// A call as a client of gRPC sends it, with a token of its own.
+/// Returns a raw gRPC request that carries its own token.
 fn call<R: Rpc>(message: &R) -> Request<Bytes> {
     let mut body = BytesMut::new();
     body.put_u8(0);
@@ -72,7 +72,7 @@ async fn what_may_have_been_done_is_sent_again_only_if_it_is_repeatable() {
         broken.fake.push(Step::Fail(refused));
         let client = client(&[&broken, &open]);
         let create = call(&proto::CreateTokenRequest::default());
-        // The refusal itself is the answer.
+        // Without a retry, the error response is relayed to the caller.
         assert_eq!(code_of(&relay(&client, &create, repeatable).await), wanted);
         assert_eq!(open.fake.calls().len(), usize::from(repeatable));
     }

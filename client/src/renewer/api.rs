@@ -1,4 +1,4 @@
-//! What a renewer asks of the cluster. A seam: the tests of the schedule answer themselves.
+//! The calls that a renewer makes. They are behind a trait, so that tests can replace the cluster.
 
 use std::{future::Future, time::Duration};
 
@@ -14,41 +14,41 @@ use crate::{
     secret::Secret,
 };
 
-/// What came of renewing the token.
+/// The result of renewing the token.
 #[derive(Debug)]
 pub(super) struct Granted {
-    /// How long it lives now. `None`: without end.
+    /// The granted TTL, or `None` if the token does not expire.
     pub(super) life: Option<Duration>,
-    /// What was granted otherwise than asked for.
+    /// The server's warnings.
     pub(super) warnings: Vec<String>,
 }
 
-/// What a renewer asks. Each question is given up after its limit.
+/// The calls that a renewer makes. Each one times out after `limit`.
 pub(super) trait RenewalApi: Send + 'static {
-    /// Renews what a message names, and answers for each part of it, in order.
+    /// Renews the entries of a message, and returns one result for each, in order.
     fn exchange(
         &mut self,
         message: &v1::KeepAliveRequest,
         limit: Duration,
     ) -> impl Future<Output = Result<v1::KeepAliveResponse, Error>> + Send;
 
-    /// Renews the token.
+    /// Renews the client's token.
     fn token(
         &mut self,
         increment: Option<Duration>,
         limit: Duration,
     ) -> impl Future<Output = Result<Granted, Error>> + Send;
 
-    /// How long the token lives. `None`: without end.
+    /// Returns the token's remaining TTL, or `None` if it does not expire.
     fn token_life(
         &mut self,
         limit: Duration,
     ) -> impl Future<Output = Result<Option<Duration>, Error>> + Send;
 }
 
-/// The cluster of a client.
+/// The [`RenewalApi`] of a real cluster.
 pub(super) struct Cluster {
-    /// By whose token streams are opened: it may be another one later.
+    /// The client whose token opens the streams. It may be replaced.
     clients: watch::Receiver<Client>,
     keep_alive: KeepAlive,
 }
@@ -90,7 +90,8 @@ impl Cluster {
         if !message.renewals.is_empty() || !is_invalid(&answer) {
             return answer;
         }
-        // The client has no token, or no longer. A message may go by any token that it names itself.
+        // The client has no valid token, so try to open the stream with one of the message's
+        // tokens.
         for part in &message.tokens {
             let Ok(client) = self.client().with_token(Secret::new(part.token.as_str())) else {
                 continue;
@@ -121,7 +122,8 @@ impl RenewalApi for Cluster {
             Err(error) if error.reason() == Some(TOO_MANY_STREAMS) => {
                 let (client, left) = (self.client(), end.saturating_duration_since(Instant::now()));
                 let answer = unary::exchange(&client, message, left).await?;
-                // The client changes nodes only if this one is of no use: the next one may hang.
+                // Change nodes only if this one served nothing, because the next one may be
+                // unresponsive.
                 if !has_served(&answer) {
                     client.prefer_next();
                 }
@@ -154,7 +156,7 @@ impl RenewalApi for Cluster {
     }
 }
 
-/// Whether a node has renewed anything, or has said what is wrong with a lease.
+/// Returns whether the node renewed anything or returned a lease-specific error.
 fn has_served(answer: &v1::KeepAliveResponse) -> bool {
     let of_tokens = answer.tokens.iter().flat_map(|token| &token.results);
     let mut leases = answer.results.iter().chain(of_tokens);
@@ -163,7 +165,7 @@ fn has_served(answer: &v1::KeepAliveResponse) -> bool {
         || tokens.any(|token| token.lease_duration.is_some())
 }
 
-/// A life as the contract has it, at most as long as the contract can say.
+/// Converts a protobuf duration, capped at protobuf's maximum. A negative one becomes zero.
 pub(super) fn life(duration: prost_types::Duration) -> Duration {
     let most = Duration::from_secs(DURATION_SECONDS_MAX);
     Duration::try_from(duration).unwrap_or_default().min(most)

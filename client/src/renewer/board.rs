@@ -1,5 +1,5 @@
-//! What a renewer and its tasks share: leases and tokens with their plans, and the news. Of each
-//! it holds one plan and the latest news at most.
+//! The state that a renewer shares with its tasks: the tokens and leases, their renewal plans, and
+//! unread events. Each token or lease has one plan and at most one unread event.
 
 mod answers;
 
@@ -23,32 +23,32 @@ use crate::{
     secret::Secret,
 };
 
-/// The reason of what ended by its time.
+/// The reason reported when a TTL runs out locally.
 pub(super) const EXPIRED: &str = "EXPIRED";
 
 #[derive(Default)]
 pub(super) struct RenewerState {
     state: Mutex<State>,
-    /// Something was added, or is due earlier.
+    /// Signalled when something is added or rescheduled earlier.
     pub(super) added: Notify,
-    /// There is news.
+    /// Signalled when there are new events.
     told: Notify,
 }
 
 #[derive(Default)]
 struct State {
     leases: BTreeMap<String, Lease>,
-    /// Beside the client's own: by the names that they were given.
+    /// Tokens other than the client's own, by name.
     tokens: BTreeMap<String, Token>,
     news: BTreeMap<Renewable, RenewalEvent>,
-    /// Of what there is news, the oldest first.
+    /// The keys of `events`, oldest first.
     order: VecDeque<Renewable>,
 }
 
 struct Lease {
-    /// Name of the token that it belongs to. `None`: the client's own.
+    /// The name of the owning token, or `None` for the client's own.
     owner: Option<String>,
-    /// Answers to what was sent before are of an earlier keeping.
+    /// Responses to messages sent before this time concern an earlier entry, and are ignored.
     kept_at: Instant,
     increment: Option<prost_types::Duration>,
     plan: Plan,
@@ -61,35 +61,36 @@ struct Token {
     leases: BTreeSet<String>,
 }
 
-/// What is to be done.
+/// The next step for the renewal task.
 pub(super) enum Work {
-    /// To be renewed in one message. Of all that is renewed, now or later, the first to end has so long.
+    /// Send this message. `remaining` is the shortest remaining TTL of everything that is still
+    /// being renewed, whether or not it is in the message.
     Renew {
         message: v1::KeepAliveRequest,
         asked: Asked,
         left: Option<Duration>,
     },
-    /// Nothing before then. `None`: before something is added.
+    /// Sleep until this time, or if `None`, until something is added.
     Rest(Option<Instant>),
 }
 
-/// Of what the parts of a message are, in their order.
+/// The tokens and leases in a message, in order.
 #[derive(Debug, Default)]
 pub(super) struct Asked {
     /// Leases of the client's own token.
     pub(super) leases: Vec<String>,
-    /// Other tokens by their names, whether they are renewed, and their leases.
+    /// For each other token: its name, whether it is being renewed, and its leases.
     pub(super) tokens: Vec<(String, bool, Vec<String>)>,
 }
 
-/// How something is kept.
+/// The increment and plan with which a token or lease is added.
 pub(super) struct Terms {
     pub(super) increment: Option<prost_types::Duration>,
     pub(super) plan: Plan,
 }
 
 impl Terms {
-    /// Renewed at once.
+    /// Returns settings for an immediate first renewal.
     pub(super) fn now(increment: Option<prost_types::Duration>) -> Self {
         Self {
             increment,
@@ -99,13 +100,13 @@ impl Terms {
 }
 
 impl RenewerState {
-    /// Keeps a lease of the client's own token, or of the one of this name.
+    /// Adds a lease of the token named `owner`, or of the client's own token.
     pub(super) fn keep(&self, id: String, owner: Option<&str>, terms: Terms) -> Result<(), Error> {
         let mut state = self.state();
         state.check_room(state.leases.contains_key(&id))?;
         if let Some(name) = owner {
             let token = state.tokens.get_mut(name);
-            let token = token.ok_or_else(|| Error::config("the lease's token isn't kept"))?;
+            let token = token.ok_or_else(|| Error::config("the lease's token has not been added to the renewer"))?;
             token.leases.insert(id.clone());
         }
         let lease = Lease {
@@ -120,7 +121,7 @@ impl RenewerState {
         Ok(())
     }
 
-    /// Keeps a token beside the client's own.
+    /// Adds a token other than the client's own.
     pub(super) fn keep_token(
         &self,
         name: String,
@@ -142,7 +143,7 @@ impl RenewerState {
         Ok(())
     }
 
-    /// Renews the leases of a token now, whenever that was to be.
+    /// Schedules a token's leases for immediate renewal.
     pub(super) fn hasten_leases_of(&self, name: &str) {
         let (mut state, now) = (self.state(), Instant::now());
         let State { leases, tokens, .. } = &mut *state;
@@ -164,7 +165,7 @@ impl RenewerState {
         }
     }
 
-    /// Takes in that something that is kept is no more, with all that goes with it.
+    /// Removes an invalid token or lease and reports it as gone, along with a token's leases.
     pub(super) fn end(&self, kept: &Renewable, reason: &str) {
         self.state().end(kept, reason);
         self.told.notify_waiters();
@@ -178,7 +179,7 @@ impl RenewerState {
         loop {
             let told = self.told.notified();
             tokio::pin!(told);
-            // From here on nothing that is told is missed.
+            // Register before checking the queue, so that no notification is missed.
             told.as_mut().enable();
             if let Some(news) = self.state().take() {
                 return news;
@@ -192,8 +193,8 @@ impl RenewerState {
         self.told.notify_waiters();
     }
 
-    /// What is to be done now. When something is due, what will be soon comes along: what was
-    /// granted together stays together, and few messages carry many.
+    /// Returns the next step. When any renewal is due, those that are nearly due join it, so that
+    /// leases granted together stay in one message.
     pub(super) fn work(&self, now: Instant) -> Work {
         let mut state = self.state();
         let (mut wake, mut due, mut ended) = (None::<Instant>, false, Vec::new());
@@ -204,7 +205,8 @@ impl RenewerState {
         let leases = state.leases.iter();
         let leases = leases.map(|(id, lease)| (Part::Lease(id), &lease.plan));
         for (part, plan) in tokens.chain(leases) {
-            // What is due during a slow exchange waits for it.
+            // Anything that becomes due during a slow exchange must wait for it, so the shortest
+            // TTL limits the timeout.
             let left = plan.left_to_renew(now);
             least = least.into_iter().chain(left).min();
             match plan.due(now) {
@@ -222,7 +224,7 @@ impl RenewerState {
             }
         }
         let work = if due {
-            // What was never renewed may end at any time: it comes first.
+            // Keep the most urgent. An unknown TTL sorts first, because it may run out at any time.
             if along.len() > KEEP_ALIVE_LEASES_MAX {
                 along.select_nth_unstable(KEEP_ALIVE_LEASES_MAX);
                 along.truncate(KEEP_ALIVE_LEASES_MAX);
@@ -252,7 +254,7 @@ impl RenewerState {
     }
 }
 
-/// What can be a part of a message.
+/// A token or lease in a message.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Part<'a> {
     Token(&'a str),
@@ -273,13 +275,14 @@ impl State {
         let full = self.leases.len() + self.tokens.len() >= RENEWER_LEASES_MAX && !is_kept;
         match full || self.news.len() > RENEWER_LEASES_MAX {
             true => Err(Error::config(format!(
-                "a renewer keeps at most {RENEWER_LEASES_MAX} leases, and its news must be read"
+                "the renewer is full: it holds at most {RENEWER_LEASES_MAX} leases or \
+                 unread events"
             ))),
             false => Ok(()),
         }
     }
 
-    /// The message that renews these, each token with its leases.
+    /// Builds the message that renews these items, grouping leases by token.
     fn message<'a>(&self, parts: impl Iterator<Item = Part<'a>>) -> (v1::KeepAliveRequest, Asked) {
         let mut own = Vec::new();
         let mut tokens: BTreeMap<&str, (bool, Vec<v1::LeaseRenewal>)> = BTreeMap::new();
@@ -341,7 +344,7 @@ impl State {
         }
     }
 
-    /// Keeps something no longer, and its leases if it is a token; gives all that was kept of that.
+    /// Removes a lease, or a token and its leases. Returns everything that was removed.
     fn remove(&mut self, kept: &Renewable) -> Vec<Renewable> {
         let leases = match kept {
             Renewable::Token => {
@@ -373,7 +376,7 @@ impl State {
         removed
     }
 
-    /// Keeps something no longer because it is no more.
+    /// Removes a lease, or a token and its leases, and emits `Gone` for each.
     fn end(&mut self, kept: &Renewable, reason: &str) {
         for gone in self.remove(kept) {
             let reason = reason.to_owned();

@@ -1,5 +1,5 @@
-//! Keeps the client's token and leases alive in the background, and tells what becomes of them.
-//! It must never outlive its [`Renewer`].
+//! Renews tokens and leases in the background and reports the results. The background tasks stop
+//! when their [`Renewer`] is dropped.
 
 mod api;
 mod board;
@@ -26,80 +26,82 @@ use self::{
 };
 use crate::{call::Client, error::Error, retry::chance, secret::Secret, tokens::wire};
 
-/// Renews in the background: see [`Client::renewer`]. It stops when it is dropped; what it kept
-/// alive ends by its time then.
+/// Renews tokens and leases in the background. See [`Client::renewer`]. Dropping it stops all
+/// renewals, and the tokens and leases then expire at the end of their TTLs.
 pub struct Renewer {
-    /// By whose token the streams are opened.
+    /// The client whose token opens the streams.
     clients: watch::Sender<Client>,
     board: Arc<RenewerState>,
     tasks: JoinSet<()>,
 }
 
-/// What a renewer keeps alive.
+/// A token or lease that a renewer renews.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Renewable {
     /// The client's own token.
     Token,
-    /// The lease of this id.
+    /// The lease with this ID.
     Lease(String),
-    /// The token that was given under this name: see [`Renewer::keep_token`].
+    /// The token that was added under this name with [`Renewer::keep_token`].
     NamedToken(String),
 }
 
-/// What became of it. Times are of this machine's monotonic clock, counted from before the
-/// renewal was sent: the server ends it then, or a moment later.
+/// A change in the status of a token or lease.
+///
+/// Times use the local monotonic clock and count from before the renewal was sent, so the actual
+/// expiry is at that time or slightly later.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum RenewalEvent {
-    /// It lives until then, and will be renewed before.
+    /// The renewal succeeded, and another one is scheduled.
     Renewed {
-        /// When it ends without another renewal.
+        /// The expiry time without a further renewal.
         ends_at: Instant,
-        /// What the server granted otherwise than asked for, in words.
+        /// The server's warnings, such as that the TTL was capped.
         warnings: Vec<String>,
     },
-    /// The server grants less than before: it has come to the longest life that it may have. Log
-    /// in again, or ask for another lease, before it ends.
+    /// The server granted a shorter TTL than before, because the max TTL is near. Log in again, or
+    /// get a new lease, before the expiry.
     ReachedMax {
-        /// When it ends.
+        /// The expiry time.
         ends_at: Instant,
     },
-    /// It can't be renewed: it was made so, it is a root or a batch token, or it has come to its
-    /// longest life and its end isn't known here. That is the last news of what has no end, or none
-    /// that is known here; else it is gone then.
+    /// Renewal is not possible. The token or lease is not renewable, is a root or batch token, or
+    /// has reached its max TTL with an unknown expiry time. If `ends_at` is set,
+    /// [`RenewalEvent::Gone`] follows at that time; otherwise this is the last event.
     NotRenewable {
-        /// When it ends. `None`: never, or it isn't known.
+        /// The expiry time, or `None` if there is none or it is unknown.
         ends_at: Option<Instant>,
     },
-    /// A renewal failed. It is tried again as long as it lives; nothing needs to be done.
+    /// A renewal failed. It is retried until the expiry, so no action is needed.
     Failing {
-        /// Why.
+        /// The cause of the failure.
         error: Error,
-        /// When it ends if that goes on. `None`: it was never renewed.
+        /// The expiry time if renewals keep failing, or `None` if none has succeeded yet.
         ends_at: Option<Instant>,
     },
-    /// It is no more, and is kept no longer.
+    /// The token or lease has expired or been revoked, and is no longer renewed.
     Gone {
-        /// Why: the server's reason (`LEASE_NOT_FOUND`, `INVALID_TOKEN`, of a lease
-        /// `INVALID_ARGUMENT` for an id that can't be one), or `EXPIRED` where its time is over
-        /// here.
+        /// The server's error reason (`LEASE_NOT_FOUND`, `INVALID_TOKEN`, or `INVALID_ARGUMENT` for
+        /// a malformed lease ID), or `EXPIRED` if the TTL ran out locally.
         reason: String,
     },
 }
 
-/// What is known of the life of a token or a lease that the cluster has given.
+/// The TTL and renewability with which a token or lease was issued.
 #[derive(Clone, Copy, Debug)]
 pub struct GivenLife {
-    /// When it was asked for: lives are counted from there.
+    /// When the request for it was sent. The TTL counts from this time.
     pub asked_at: Instant,
-    /// How long it lives without a renewal. `None`: without end.
+    /// The TTL, or `None` if it does not expire.
     pub life: Option<Duration>,
     /// Whether it can be renewed.
     pub renewable: bool,
 }
 
 impl GivenLife {
-    /// Renewed at this time first; without one, before two thirds of its life are over.
+    /// Schedules the first renewal at the given time, or by default before two thirds of the TTL
+    /// have passed.
     fn terms(self, first: Option<Instant>) -> Terms {
         let asked_at = self.asked_at.into();
         let mut plan = match self.life {
@@ -119,10 +121,11 @@ impl GivenLife {
 }
 
 impl Client {
-    /// A renewer, which keeps what it is given alive over failovers. Nothing is sent before
-    /// [`Renewer::and_token`] or [`Renewer::keep`]. Must be called within a tokio runtime.
+    /// Returns a renewer, which renews tokens and leases in the background and across failovers. It
+    /// is idle until [`Renewer::and_token`] or [`Renewer::add_lease`] is called. Must be called
+    /// within a Tokio runtime.
     ///
-    /// It renews with this client's token: after another login, make another one.
+    /// The renewer uses this client's token. After a new login, create a new renewer.
     pub fn renewer(&self) -> Renewer {
         let board = Arc::new(RenewerState::default());
         let mut tasks = JoinSet::new();
@@ -138,10 +141,10 @@ impl Client {
 }
 
 impl Renewer {
-    /// Renews the client's own token, too: at once, and then before two thirds of its life are
-    /// over. A token that is limited in uses pays one for each renewal.
+    /// Also renews the client's own token: immediately, and then before two thirds of each TTL have
+    /// passed. A use-limited token spends one use per renewal.
     ///
-    /// `increment`: how long it shall live from each renewal on; without, its creation TTL.
+    /// `increment` is the TTL to request at each renewal. It defaults to the creation TTL.
     #[must_use]
     pub fn and_token(mut self, increment: Option<Duration>) -> Self {
         let board = Arc::clone(&self.board);
@@ -150,14 +153,14 @@ impl Renewer {
         self
     }
 
-    /// Keeps a lease of the client's token alive, with thousands of others over one stream: renews
-    /// it at once, and then before two thirds of its life are over. A lease that is kept already
-    /// is renewed at once, too, and its increment is changed.
+    /// Adds a lease of the client's token. It is renewed immediately, and then before two thirds of
+    /// each TTL have passed. All leases share one stream. Adding a lease again renews it
+    /// immediately and updates its increment.
     ///
-    /// `increment`: how long it shall live from each renewal on; without, its creation TTL.
+    /// `increment` is the TTL to request at each renewal. It defaults to the creation TTL.
     ///
     /// # Errors
-    /// As many leases are kept as may be, or as much news waits to be read.
+    /// Fails if the renewer has reached its limit of leases or of unread events.
     pub fn keep(
         &self,
         lease_id: impl Into<String>,
@@ -167,13 +170,15 @@ impl Renewer {
         self.board.keep(lease_id.into(), None, terms)
     }
 
-    /// Keeps another token than the client's own alive, by the same stream: the renewer acts for it.
-    /// Where the client has no token, or no longer, the stream is opened by one that is kept so.
-    /// `name` is the caller's own choice, such as its accessor. It is renewed before two thirds of its life
-    /// are over. One that is kept already keeps its leases.
+    /// Adds a token other than the client's own. It is renewed over the same stream, before two
+    /// thirds of its TTL have passed. If the client has no valid token, an added token opens the
+    /// stream.
+    ///
+    /// `name` is any identifier, such as the token's accessor. Adding a name again keeps its
+    /// leases.
     ///
     /// # Errors
-    /// As [`Renewer::keep`].
+    /// Fails in the same cases as [`Renewer::add_lease`].
     pub fn keep_token(
         &self,
         name: impl Into<String>,
@@ -183,11 +188,11 @@ impl Renewer {
         (self.board).keep_token(name.into(), token, given.terms(None))
     }
 
-    /// Keeps a lease of a token that is kept by this name. It is renewed by `first`, whether it can be or not:
-    /// that tells whether it lives.
+    /// Adds a lease of the token that was added as `name`. The first renewal is attempted by the
+    /// given time even if the lease is not renewable, to check that it is still valid.
     ///
     /// # Errors
-    /// As [`Renewer::keep`], or there is no such token.
+    /// Fails if there is no such token, and in the same cases as [`Renewer::add_lease`].
     pub fn keep_lease_of(
         &self,
         name: &str,
@@ -199,8 +204,8 @@ impl Renewer {
         self.board.keep(lease_id.into(), Some(name), terms)
     }
 
-    /// Renews the leases of the token of this name now, whenever that was to be: to find out whether they
-    /// still live, where news of them may have been missed.
+    /// Renews the leases of the named token immediately. Use it to check that they are still valid
+    /// after events may have been missed.
     pub fn renew_leases_of(&self, name: &str) {
         self.board.hasten_leases_of(name);
     }
@@ -211,20 +216,20 @@ impl Renewer {
         self.board.forget(&kept.to_renewable());
     }
 
-    /// Takes in what was heard otherwise: that something that is kept has ended, and with a token its
-    /// leases. Each is told as [`RenewalEvent::Gone`].
+    /// Records that a token or lease is known from another source to be invalid. It is reported as
+    /// [`RenewalEvent::Gone`], as are a token's leases.
     pub fn end(&self, kept: &Renewable, reason: &str) {
         self.board.end(kept, reason);
     }
 
-    /// From now on the streams are opened by the token of this client, such as after another login.
-    /// What is kept of the former client's own token isn't its own.
+    /// Opens future streams with this client's token, for example after a new login. Leases of the
+    /// previous client's token do not transfer to the new token.
     pub fn set_client(&self, client: Client) {
         self.clients.send_replace(client);
     }
 
-    /// What happened next. Of each token and lease only the latest news waits, so a reader that is
-    /// slow misses what is past, and memory stays bounded. Dropping the future loses nothing.
+    /// Waits for the next event. Only the latest event of each token and lease is buffered, so
+    /// memory stays bounded and a slow reader skips outdated events. This method is cancel safe.
     pub async fn next(&self) -> (Renewable, RenewalEvent) {
         self.board.next().await
     }

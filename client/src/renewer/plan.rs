@@ -1,6 +1,7 @@
-//! When one token or lease is renewed next, from what the answers say. It is given the time and
-//! chance, and must never count on the server's clock: an end is counted from before the question
-//! was sent, so that it is at the server at the same time or later.
+//! Schedules the renewals of one token or lease. The caller supplies the time and randomness.
+//!
+//! The schedule never relies on the server's clock. A TTL counts from before the request was sent,
+//! so the expiry on the server is never earlier than the local one.
 
 use std::time::Duration;
 
@@ -11,54 +12,54 @@ use crate::limits::{
     RENEWAL_ROOM_MS, RENEWAL_TRY_MS_MAX, RENEWAL_TRY_MS_MIN,
 };
 
-/// The plan of one token or lease.
+/// The renewal schedule of one token or lease.
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// When it ends, as far as is known.
+    /// The expiry time, if known.
     ends_at: Option<Instant>,
-    /// The longest life that an answer gave, as long as answers give that.
+    /// The TTL that the last successful renewal granted.
     granted: Duration,
-    /// Answers give less than before: its maximum is in sight.
+    /// Whether granted TTLs are shrinking, because the max TTL is near.
     capped: bool,
-    /// Renewals that failed since the last one that was answered.
+    /// The number of consecutive failed renewals.
     failures: u32,
-    /// When it is renewed. `None`: never again, it is watched to its end.
+    /// The next renewal. If `None`, the plan only waits for the expiry.
     next: Option<Slot>,
 }
 
-/// When something is renewed: together with others from one time on, alone at another.
+/// The time range of a renewal. It may join a batch from `from`, and is due by `at`.
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     from: Instant,
     at: Instant,
 }
 
-/// What is to be done.
+/// The state of a plan at some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Due {
-    /// It has ended: its time is over.
+    /// The TTL has run out.
     Ended,
-    /// It is renewed now, at the latest.
+    /// The renewal is due.
     Now,
-    /// It is renewed then, or now if others are.
+    /// The renewal is due at this time, but may join a batch now.
     Along(Instant),
-    /// Nothing before then. `None`: never.
+    /// Nothing is due before this time, or ever if `None`.
     Later(Option<Instant>),
 }
 
-/// What an answer means.
+/// The outcome of a successful renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// It lives on, and can be renewed again.
+    /// The token or lease can be renewed again.
     Renewed,
-    /// It will not live longer. (Also after something else was told in between.)
+    /// The max TTL has been reached. This is reported again after an intervening failure.
     ReachedMax,
-    /// The same, and that is what was told last.
+    /// The max TTL has been reached, and that was already the last event.
     StillAtMax,
 }
 
 impl Plan {
-    /// It is renewed at once.
+    /// Creates a plan whose first renewal is due immediately.
     pub(super) fn new(now: Instant) -> Self {
         Self {
             ends_at: None,
@@ -69,14 +70,14 @@ impl Plan {
         }
     }
 
-    /// It was given at this time, with so long to live.
+    /// Creates a plan for a token or lease that was issued at `at` with this TTL.
     pub(super) fn given(at: Instant, life: Duration, chance: u64) -> Self {
         let mut plan = Self::new(at);
         plan.granted(at, life, chance);
         plan
     }
 
-    /// It is renewed then at the latest: whether it still lives is to be found out.
+    /// Schedules a renewal no later than `at`, to check that the token or lease is still valid.
     pub(super) fn renew_by(&mut self, at: Instant) {
         let at = self.next.map_or(at, |next| next.at.min(at));
         self.next = Some(Slot { from: at, at });
@@ -86,7 +87,7 @@ impl Plan {
         self.ends_at
     }
 
-    /// What is to be done at this time.
+    /// Returns what is due at `now`.
     pub(super) fn due(&self, now: Instant) -> Due {
         if self.ends_at.is_some_and(|end| end <= now) {
             return Due::Ended;
@@ -99,15 +100,15 @@ impl Plan {
         }
     }
 
-    /// A renewal that was sent at this time gave it so long to live.
+    /// Records a renewal that was sent at `sent` and granted this TTL.
     ///
-    /// Less than before means that the maximum cut it: it is told then, while there is time to
-    /// log in again. It is renewed some more times all the same: the longest life of new leases
-    /// may have been made shorter, and then the next answer gives as much as this one.
+    /// A shorter TTL than before means that the max TTL capped it. That is reported at once, while
+    /// there is time to log in again. Renewal still continues, because an operator may only have
+    /// lowered the TTL, in which case the next renewal grants the same again.
     pub(super) fn granted(&mut self, sent: Instant, life: Duration, chance: u64) -> Answer {
         let end = sent + life;
         let room = Duration::from_millis(RENEWAL_END_MS);
-        // Lives come in whole seconds, so an end that stays seems to move by less than two.
+        // TTLs are whole seconds, so a fixed expiry can appear to move by up to two seconds.
         let moved = self.ends_at.is_none_or(|before| end > before + room);
         let answer = match self.capped {
             false if life >= self.granted => Answer::Renewed,
@@ -131,55 +132,58 @@ impl Plan {
         answer
     }
 
-    /// A renewal failed, and may be tried again: soon, then ever later, in proportion to what is
-    /// left of its life.
+    /// Records a retryable failure. The backoff grows exponentially, and is capped in proportion to
+    /// the remaining TTL.
     pub(super) fn failed(&mut self, now: Instant, chance: u64) {
         let most = Duration::from_millis(RENEWAL_RETRY_MS_MAX);
         let cap = self.left(now).map_or(most, |left| {
             (left / 8).clamp(Duration::from_millis(RENEWAL_RETRY_SOON_MS), most)
         });
         let wait = Duration::from_millis(RENEWAL_RETRY_FIRST_MS << self.failures.min(16)).min(cap);
-        // It isn't slept past its end.
+        // Never sleep past the expiry.
         let end = self.ends_at.unwrap_or(now + wait);
         let at = end.min(now + wait - jitter(wait / 2, chance));
         self.failures = self.failures.saturating_add(1);
         self.next = Some(Slot { from: at, at });
     }
 
-    /// It can't be renewed, and ends then, if that is known.
+    /// Stops renewing, and sets the expiry time if it is known.
     pub(super) fn over(&mut self, ends_at: Option<Instant>) {
         self.ends_at = ends_at;
         self.next = None;
     }
 
-    /// How long it lives if it isn't renewed, where it is to be.
+    /// Returns the remaining TTL, if it is known and another renewal is scheduled.
     pub(super) fn left_to_renew(&self, now: Instant) -> Option<Duration> {
         self.next.and(self.left(now))
     }
 
-    /// How long it lives, as far as is known.
+    /// Returns the remaining TTL, if it is known.
     pub(super) fn left(&self, now: Instant) -> Option<Duration> {
         let end = self.ends_at?;
         Some(end.saturating_duration_since(now))
     }
 }
 
-/// How long one try may take of what lives so long: there is time for others after it.
+/// Returns the timeout of one attempt, which leaves time for retries within the remaining TTL.
 pub(super) fn try_limit(left: Option<Duration>) -> Duration {
     let most = Duration::from_millis(RENEWAL_TRY_MS_MAX);
     let least = Duration::from_millis(RENEWAL_TRY_MS_MIN);
     left.map_or(most, |left| (left / 3).clamp(least, most))
 }
 
-/// When a life is renewed, counted from its beginning: after two thirds, as Vault's LifetimeWatcher
-/// does (api/lifetime_watcher.go), and a short one earlier, at the earliest after one third, as
-/// etcd's clients do (client/v3/lease.go), so that a failover fits into what is left.
+/// Returns the delay from the start of a TTL to its renewal.
+///
+/// The delay is two thirds of the TTL, as in Vault's `LifetimeWatcher` (`api/lifetime_watcher.go`).
+/// A short TTL is renewed earlier, to leave time for a failover, but not before one third, as in
+/// etcd's client (`client/v3/lease.go`).
 fn wait(life: Duration) -> Duration {
     let room = Duration::from_millis(RENEWAL_ROOM_MS).min(life * 2 / 3);
     life - room.max(life / 3)
 }
 
-/// A random part of a time, so that clients that began together don't come back together.
+/// Returns a random duration up to the given one, so that clients that started together do not
+/// renew together.
 fn jitter(most: Duration, chance: u64) -> Duration {
     let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(chance % nanos.saturating_add(1).max(1))

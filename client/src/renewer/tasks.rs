@@ -1,5 +1,5 @@
-//! The two loops of a renewer: one for the client's token, one for all else. Each sleeps until its next
-//! renewal is due, and ends with the renewer.
+//! A renewer's two tasks: one for the client's token, and one for leases and other tokens. Each
+//! sleeps until its next renewal is due, and stops when the renewer is dropped.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
     retry::chance,
 };
 
-/// Renews leases, and tokens that were named, as long as it runs.
+/// Renews leases and named tokens until the task is aborted.
 pub(super) async fn leases<D: RenewalApi>(board: Arc<RenewerState>, mut api: D) {
     loop {
         let now = Instant::now();
@@ -39,7 +39,7 @@ pub(super) async fn leases<D: RenewalApi>(board: Arc<RenewerState>, mut api: D) 
     }
 }
 
-/// Renews the token until nothing can be done for it any more.
+/// Renews the client's token until it is invalid or can no longer be renewed.
 pub(super) async fn token<D: RenewalApi>(
     board: Arc<RenewerState>,
     mut api: D,
@@ -77,7 +77,8 @@ pub(super) async fn token<D: RenewalApi>(
     }
 }
 
-/// What a renewal means that was asked for at `now` and refused.
+/// Updates the plan after a failed token renewal that was sent at `now`, and returns the event to
+/// report.
 async fn refused<D: RenewalApi>(
     plan: &mut Plan,
     api: &mut D,
@@ -91,7 +92,8 @@ async fn refused<D: RenewalApi>(
             if ends_at.is_none() {
                 match api.token_life(try_limit(None)).await {
                     Ok(life) => ends_at = life.map(|life| now + life),
-                    // It is told without its end where it has no right to know that.
+                    // Without permission to look itself up, the token is reported with no expiry
+                    // time.
                     Err(error) if error.code() == Code::PermissionDenied => {}
                     Err(error) => return failing(plan, error),
                 }

@@ -1,4 +1,4 @@
-//! The schedule, against a model of the server, on a clock that stands still.
+//! Tests the renewal schedule against a model of the server, with a paused clock.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -22,15 +22,15 @@ use crate::{call::Client, error::Error, secret::Secret};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A server: leases (and the token, under the empty id) with their ends.
+/// A model of the server: leases by ID, and the token under the empty ID.
 #[derive(Default)]
 struct Model {
     ends: BTreeMap<String, Life>,
-    /// Nobody answers.
+    /// Whether all renewals time out.
     down: bool,
-    /// So many questions for the token's life it doesn't answer.
+    /// The number of TTL lookups that will time out.
     silences: usize,
-    /// The reason why it refuses the token.
+    /// The error reason with which renewals are rejected, if any.
     refuses: Option<&'static str>,
     messages: usize,
     renewals: usize,
@@ -68,7 +68,7 @@ impl Model {
         let life = life.ok_or("LEASE_NOT_FOUND")?;
         life.end = (now + life.ttl).min(life.max);
         self.renewals += 1;
-        // As the server has it: whole seconds, rounded down.
+        // Like the server, round down to whole seconds.
         Ok(Duration::from_secs((life.end - now).as_secs()))
     }
 
@@ -156,7 +156,7 @@ impl RenewalApi for Server {
     }
 }
 
-/// The leases loop of a server, and its board.
+/// Spawns the lease renewal task against `server`, and returns its shared state.
 fn keeping(server: &Server) -> (Arc<RenewerState>, tokio::task::JoinHandle<()>) {
     let board = Arc::new(RenewerState::default());
     let task = tokio::spawn(tasks::leases(Arc::clone(&board), server.clone()));
@@ -190,7 +190,7 @@ async fn a_life_is_renewed_before_two_thirds_and_leaves_room_for_a_failover() {
                 "{seconds} s: {room:?} left"
             );
             assert_eq!(plan.due(at), Due::Now);
-            // A little earlier it comes along with others.
+            // Slightly earlier, the renewal may join a batch.
             assert_eq!(plan.due(at - wait / 20), Due::Along(at));
             assert_eq!(plan.due(now + life), Due::Ended);
         }
@@ -207,13 +207,13 @@ async fn the_maximum_is_told_when_an_answer_gives_less_and_taken_back_when_the_e
     assert_eq!(plan.granted(at(40), lives(60), 0), Answer::Renewed);
     assert_eq!(plan.granted(at(80), lives(40), 0), Answer::ReachedMax);
     assert_eq!(plan.granted(at(107), lives(13), 0), Answer::StillAtMax);
-    // The same after a failure that was told in between.
+    // The max TTL is reported again after a failure.
     plan.failed(at(110), 0);
     assert_eq!(plan.granted(at(111), lives(8), 0), Answer::ReachedMax);
     assert_eq!(plan.granted(at(118), lives(1), 0), Answer::StillAtMax);
-    // So near it isn't renewed again.
+    // This close to the expiry, there is no further renewal.
     assert_eq!(plan.due(at(118)), Due::Later(Some(at(119))));
-    // A TTL that was made shorter looks like the maximum once, and not the next time.
+    // A lowered TTL looks like the max TTL for one renewal only.
     let mut plan = Plan::new(now);
     assert_eq!(plan.granted(at(0), lives(600), 0), Answer::Renewed);
     assert_eq!(plan.granted(at(400), lives(60), 0), Answer::ReachedMax);
@@ -239,7 +239,7 @@ async fn failures_are_tried_again_ever_later_and_never_past_the_end() {
                     assert!(next > at && next <= end, "{next:?} after {at:?}, {end:?}");
                     at = next;
                 }
-                Due::Later(None) => panic!("never"),
+                Due::Later(None) => panic!("no retry is scheduled"),
                 Due::Ended => break,
             }
         }
@@ -255,7 +255,7 @@ async fn thousands_live_on_in_few_messages() {
     let (board, _task) = keeping(&server);
     for number in 0..2_000 {
         let id = format!("{number:04}");
-        // Lives that differ, and that began at other times.
+        // Vary the TTLs and start times.
         server.grant(&id, Duration::from_secs(20 + number % 20), 86_400 * SECOND);
         board.keep(id, None, Terms::now(None)).unwrap();
         advance(Duration::from_millis(1)).await;
@@ -268,10 +268,10 @@ async fn thousands_live_on_in_few_messages() {
         let model = server.0.lock().unwrap();
         (model.messages, model.renewals)
     };
-    // 10 minutes of lives of 20 to 39 s, renewed after about 15 to 26.
+    // Over 10 minutes, TTLs of 20 to 39 s are renewed about every 15 to 26 s.
     assert!(renewals > 2_000 * 20 && renewals < 2_000 * 50, "{renewals}");
-    assert!(messages * 40 < renewals, "{renewals} by {messages}");
-    // RenewalEvent that nobody read: the latest of each.
+    assert!(messages * 40 < renewals, "{renewals} renewals in {messages} messages");
+    // Only the latest unread event of each lease is kept.
     let mut told = 0;
     while let Ok((_, news)) = timeout(Duration::ZERO, board.next()).await {
         assert!(matches!(news, RenewalEvent::Renewed { .. }), "{news:?}");
@@ -287,7 +287,7 @@ async fn an_outage_is_told_and_outlived() {
     server.grant("a", 9 * SECOND, 86_400 * SECOND);
     board.keep("a".into(), None, Terms::now(None)).unwrap();
     assert!(matches!(next(&board).await.1, RenewalEvent::Renewed { .. }));
-    // It begins at any moment of the life.
+    // Start the outage at various points in the TTL.
     for wait in 0..40 {
         sleep(Duration::from_millis(100 * wait)).await;
         server.0.lock().unwrap().down = true;
@@ -320,7 +320,7 @@ async fn an_outage_is_told_and_outlived() {
     let late = end.into_std() - ends_at.unwrap();
     assert!(late <= SECOND && end - began < 10 * SECOND, "{late:?}");
     assert!(end.into_std() >= ends_at.unwrap());
-    // The server ends it at the same time, or a moment later.
+    // The lease expires on the server at the same time or slightly later.
     sleep(Duration::from_millis(10)).await;
     assert_eq!((server.lives(), board.leases()), (0, 0));
 }
@@ -346,7 +346,7 @@ async fn what_is_gone_is_told_once_and_kept_no_longer() {
         panic!("{told:?}");
     };
     assert_eq!(reason, "LEASE_NOT_FOUND");
-    // Revoked by somebody.
+    // Another client revokes the lease.
     server.0.lock().unwrap().ends.remove("b");
     board.forget(&Renewable::Lease("c".into()));
     let gone = loop {
@@ -362,7 +362,7 @@ async fn what_is_gone_is_told_once_and_kept_no_longer() {
     );
     assert_eq!(gone, b);
     assert_eq!(board.leases(), 1);
-    // With the token all end; nothing is asked after.
+    // An invalid token removes all its leases, and no more messages are sent.
     server.0.lock().unwrap().refuses = Some("INVALID_TOKEN");
     board.keep("d".into(), None, Terms::now(None)).unwrap();
     sleep(60 * SECOND).await;
@@ -386,7 +386,7 @@ async fn a_token_is_renewed_up_to_its_maximum_and_told_when_it_ends() {
             news => panic!("{news:?}"),
         }
     };
-    // 30 s are given for the last time within the first 70.
+    // The last full 30 s TTL is granted within the first 70 s.
     assert!(renewed >= 4, "{renewed}");
     let told = Instant::now() - began;
     assert!(told > 70 * SECOND && told < 91 * SECOND, "{told:?}");
@@ -404,7 +404,7 @@ async fn a_token_that_cant_be_renewed_says_so() {
     for (life, reason) in [
         (None, "NOT_RENEWABLE"),
         (Some(40), "BATCH_TOKEN"),
-        // It was granted before the maximum was made shorter.
+        // The token was issued before the max TTL was lowered.
         (Some(40), "MAX_TTL_REACHED"),
     ] {
         let server = Server::default();

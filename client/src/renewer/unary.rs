@@ -1,5 +1,5 @@
-//! Renews by single calls what a KeepAlive message names. That is slower, and for when a node has no room for another
-//! stream: a lease must never be lost because others are watching.
+//! Executes a `KeepAlive` message as unary calls. This slower fallback is used when a node is at
+//! its stream limit, so that other clients' streams cannot cause a lease to expire.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use crate::{
     secret::Secret,
 };
 
-/// Answers a message as a stream would, within `limit`. All calls go side by side and none is repeated, so that a lease
-/// whose database is away holds up no other one.
+/// Returns the response that a stream would, within `limit`. The calls run concurrently and without
+/// retries, so that a lease whose database is down does not delay the others.
 ///
 /// # Errors
-/// The client's own token has ended, and the message names leases of it.
+/// Fails if the message has leases of the client's own token and that token is invalid.
 pub(super) async fn exchange(
     client: &Client,
     message: &v1::KeepAliveRequest,
@@ -41,7 +41,7 @@ pub(super) async fn exchange(
     })
 }
 
-/// The answer for a token that is no more.
+/// Returns the result for an invalid token.
 pub(super) fn ended(part: &v1::TokenRenewal) -> v1::TokenRenewed {
     v1::TokenRenewed {
         reason: INVALID_TOKEN.to_owned(),
@@ -50,7 +50,7 @@ pub(super) fn ended(part: &v1::TokenRenewal) -> v1::TokenRenewed {
     }
 }
 
-/// Fails only if the token is no good.
+/// Renews another token and its leases. Fails only if the token is invalid.
 async fn named(client: &Client, part: &v1::TokenRenewal) -> Result<v1::TokenRenewed, Error> {
     let client = &client.with_token(Secret::new(part.token.as_str()))?;
     let leases = part.renewals.iter().map(|renewal| lease(client, renewal));
@@ -91,7 +91,8 @@ async fn lease(client: &Client, renewal: &v1::LeaseRenewal) -> Result<v1::LeaseR
     Ok(result)
 }
 
-/// The reason and the message of an error that concerns one renewal alone. The end of the token concerns all.
+/// Returns the reason and message of an error that concerns one renewal. An invalid token concerns
+/// all of them, and stays an error.
 fn refusal(error: Error) -> Result<(String, String), Error> {
     match error.reason().unwrap_or("UNAVAILABLE") {
         INVALID_TOKEN => Err(error),

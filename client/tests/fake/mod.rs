@@ -1,5 +1,4 @@
-//! A server in this process that does what its script says. Used by the tests of the
-//! client and of the command line.
+//! A scriptable in-process gRPC server for the SDK and CLI tests.
 
 #![allow(dead_code, clippy::unwrap_used)]
 
@@ -23,17 +22,17 @@ use tonic::{
 };
 use tonic_types::{ErrorDetails, StatusExt};
 
-/// The token that the fake server knows as root.
+/// The fake server's root token.
 pub const ROOT: &str = "hvs.fake-root-canary";
-/// What the fake server takes as the proof of a login.
+/// The login credentials that the fake server accepts.
 pub const PROOF: &str = r#"{"password":"canary = 1"}"#;
-/// The share that opens the fake server.
+/// The key share that unseals the fake server.
 pub const SHARE: [u8; 33] = [7; 33];
 
-/// A stream of the fake server.
+/// A response stream of the fake server.
 pub type Scripted<M> = tokio_stream::wrappers::ReceiverStream<Result<M, Status>>;
 
-/// All that a message names, renewed for a minute.
+/// Returns a response that renews everything in the message for one minute.
 fn renewed(message: &v1::KeepAliveRequest) -> v1::KeepAliveResponse {
     let results = |renewals: &[v1::LeaseRenewal]| {
         let results = renewals.iter().map(|renewal| v1::LeaseRenewed {
@@ -54,30 +53,30 @@ fn renewed(message: &v1::KeepAliveRequest) -> v1::KeepAliveResponse {
     }
 }
 
-/// What happens to the next call, before the canned behaviour.
+/// A scripted action that the next call takes before its default behaviour.
 pub enum Step {
-    /// It is refused.
+    /// Fail with this status.
     Fail(Status),
-    /// It takes so long.
+    /// Wait for this long.
     Delay(Duration),
 }
 
 #[derive(Default)]
 pub struct State {
-    /// The last login, and whether it came with a token.
+    /// The last login request, and whether it carried a token.
     pub last_login: Option<(v1::LoginRequest, bool)>,
-    /// What the next watches show, one script each, and from where on they were asked for.
+    /// The scripted messages of the next watches, one list per watch.
     pub watches: VecDeque<Vec<Result<v1::WatchResponse, Status>>>,
-    /// The revisions that they were to begin with.
+    /// The start revision of each watch.
     pub watched_from: Vec<Option<u64>>,
-    /// Whether they stay open once their script is over.
+    /// Whether watches stay open after their scripted messages.
     pub holds_watches: bool,
     held: Vec<tokio::sync::mpsc::Sender<Result<v1::WatchResponse, Status>>>,
-    /// The tokens that they named.
+    /// The tokens that each watch named.
     pub watched_tokens: Vec<Vec<String>>,
-    /// The leases that messages of keep-alives named, in order.
+    /// The lease IDs from all `KeepAlive` messages, in order.
     pub renewed: Vec<String>,
-    /// What the next messages of keep-alives are answered.
+    /// The scripted responses to the next `KeepAlive` messages.
     pub renewals: VecDeque<Result<v1::KeepAliveResponse, Status>>,
     /// Names of the calls, in order.
     pub calls: Vec<String>,
@@ -89,7 +88,7 @@ pub struct State {
     pub last_create: Option<v1::CreateTokenRequest>,
     /// The last role that was written.
     pub last_role: Option<v1::WriteTokenRoleRequest>,
-    /// The last tuning that was asked for.
+    /// The last tuning request.
     pub last_tuning: Option<v1::TuneTokensRequest>,
     pub last_join: Option<v1::JoinRequest>,
     pub last_increment: Option<tenure_client::proto::Duration>,
@@ -103,7 +102,7 @@ pub struct State {
 #[derive(Clone, Default)]
 pub struct Fake(Arc<Mutex<State>>);
 
-/// A running fake server: stops when it is dropped.
+/// A running fake server, which stops when it is dropped.
 pub struct Running {
     pub address: SocketAddr,
     pub fake: Fake,
@@ -115,7 +114,7 @@ impl Running {
         format!("http://{}", self.address)
     }
 
-    /// Closes the listener: nobody connects any more.
+    /// Closes the listener, so that new connections fail.
     pub async fn stop(&mut self) {
         if let Some(task) = self.task.take() {
             task.abort();
@@ -132,7 +131,7 @@ impl Drop for Running {
     }
 }
 
-/// A refusal with our details.
+/// Returns an error status with Tenure's error details.
 pub fn refusal(code: Code, reason: &str, applied: Option<&str>) -> Status {
     let metadata: HashMap<String, String> = applied
         .map(|value| ("applied".to_owned(), value.to_owned()))
@@ -165,7 +164,7 @@ impl Fake {
         self.state().script.push_back(step);
     }
 
-    /// Serves in plain text on a free port of the loopback.
+    /// Serves without TLS on a free loopback port.
     pub async fn serve(&self) -> Running {
         self.serve_with(None).await
     }
@@ -208,7 +207,7 @@ impl Fake {
         }
     }
 
-    /// Notes the call and does what the script says.
+    /// Records the call and runs the next scripted step.
     async fn enter(&self, name: &str) -> Result<(), Status> {
         let step = {
             let mut state = self.state();
@@ -790,7 +789,7 @@ impl v1::cluster_service_server::ClusterService for Fake {
         Ok(Response::new(v1::RemovePeerResponse {}))
     }
 
-    /// Two pages of one version each.
+    /// Returns two pages of one version each.
     async fn list_versions(
         &self,
         request: Request<v1::ListVersionsRequest>,
@@ -877,7 +876,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         Ok(Response::new(Scripted::new(answers)))
     }
 
-    /// Plays the next script, and notes from where on it was asked for.
+    /// Records the start revision, and sends the next scripted messages.
     async fn watch(
         &self,
         request: Request<v1::WatchRequest>,
@@ -994,7 +993,7 @@ impl v1::lease_service_server::LeaseService for Fake {
         Ok(Response::new(v1::RevokePrefixResponse::default()))
     }
 
-    /// Two a page.
+    /// Returns two leases per page.
     async fn list_leases(
         &self,
         request: Request<v1::ListLeasesRequest>,

@@ -1,4 +1,4 @@
-//! What the answers to renewals mean for the plans of tokens and leases, and what is told of them.
+//! Applies renewal responses to the plans of tokens and leases, and emits the resulting events.
 
 use tenure_proto::v1;
 use tokio::time::Instant;
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl RenewerState {
-    /// Takes in what came of a message that was sent at this time.
+    /// Applies the result of a message that was sent at `sent`.
     pub(in crate::renewer) fn settle(
         &self,
         sent: Instant,
@@ -35,7 +35,7 @@ impl RenewerState {
             }
             Err(error) => {
                 if error.reason() == Some(INVALID_TOKEN) {
-                    // They end with their token: all of them.
+                    // All of the token's leases are invalid, not only those in the message.
                     state.end(&Renewable::Token, INVALID_TOKEN);
                 }
                 let leases_of = |(_, _, leases): &(_, _, Vec<String>)| leases.clone();
@@ -54,7 +54,8 @@ impl RenewerState {
 }
 
 impl State {
-    /// The plan of what was kept when this was sent. It may have been forgotten, or kept anew, meanwhile.
+    /// Returns the plan that a message sent at `sent` applies to. Returns `None` if the entry has
+    /// since been removed or added again.
     fn asked(&mut self, sent: Instant, kept: &Renewable) -> Option<&mut Plan> {
         let (kept_at, plan) = match kept {
             Renewable::Token => return None,
@@ -99,14 +100,15 @@ impl State {
             reason @ ("LEASE_NOT_RENEWABLE" | "LEASE_MAX_TTL_REACHED") => {
                 let ends_at = plan.ends_at();
                 plan.over(ends_at);
-                // Nothing more comes of it, unless somebody hears of its end otherwise.
+                // Without an expiry time there will be no more events, unless the caller reports
+                // the revocation.
                 if ends_at.is_none() && self.is_own(&kept) {
                     self.remove(&kept);
                 }
                 over(reason == "LEASE_MAX_TTL_REACHED", ends_at)
             }
             reason @ ("LEASE_NOT_FOUND" | "INVALID_ARGUMENT") => return self.end(&kept, reason),
-            // The message was full: it is in the next one.
+            // The message was full, so the lease goes into the next one.
             NOT_TRIED => return,
             reason => {
                 let error = Error::of_reason(reason, &result.message);
@@ -116,7 +118,7 @@ impl State {
         self.tell(kept, news);
     }
 
-    /// Whether it is a lease of the client's own token.
+    /// Returns whether `key` is a lease of the client's own token.
     fn is_own(&self, kept: &Renewable) -> bool {
         let Renewable::Lease(id) = kept else {
             return false;
@@ -169,8 +171,8 @@ impl State {
     }
 }
 
-/// What is told of what can't be renewed any more. One that was granted before its maximum was made
-/// shorter may live on beyond that, and where its end isn't known nothing is told of it.
+/// Returns the event for a token or lease that can no longer be renewed. One that was issued before
+/// its max TTL was lowered may outlive that limit, so an unknown expiry time is not guessed.
 pub(in crate::renewer) fn over(at_max: bool, ends_at: Option<Instant>) -> RenewalEvent {
     let ends_at = ends_at.map(Instant::into_std);
     match ends_at {
@@ -179,7 +181,7 @@ pub(in crate::renewer) fn over(at_max: bool, ends_at: Option<Instant>) -> Renewa
     }
 }
 
-/// What is told of an answer.
+/// Returns the event for a successful renewal, unless it would repeat the last one.
 pub(in crate::renewer) fn news(
     answer: Answer,
     plan: &Plan,
