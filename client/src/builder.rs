@@ -181,7 +181,9 @@ impl Builder {
             .authority()
             .is_some_and(|authority| authority.as_str().contains('@'))
         {
-            return Err(Error::config("invalid address: must not contain credentials"));
+            return Err(Error::config(
+                "invalid address: must not contain credentials",
+            ));
         }
         // The `http` crate accepts any text as a port, and then reports that there is none.
         let host_alone = uri.authority().map(|authority| authority.as_str()) == uri.host();

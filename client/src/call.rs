@@ -357,7 +357,8 @@ impl Sign {
         *request.metadata_mut() = self.1;
         if let Some(token) = &self.0 {
             // The token was already validated when it was set.
-            let value = authorization(token).map_err(|_| Status::invalid_argument("the token is not a valid header value"))?;
+            let value = authorization(token)
+                .map_err(|_| Status::invalid_argument("the token is not a valid header value"))?;
             request.metadata_mut().insert("authorization", value);
         }
         Ok(request)

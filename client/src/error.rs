@@ -148,7 +148,10 @@ impl Error {
 
     /// Creates the error for an attempt or a call that timed out after `waited`.
     pub(crate) fn deadline(waited: Duration, address: &str) -> Self {
-        let message = format!("timed out after {} ms: the node may be unreachable, overloaded or without a quorum", waited.as_millis());
+        let message = format!(
+            "timed out after {} ms: the node may be unreachable, overloaded or without a quorum",
+            waited.as_millis()
+        );
         let mut error = Self::local(
             ErrorKind::Deadline,
             Code::DeadlineExceeded,

@@ -92,7 +92,9 @@ impl KeepAlive {
             let before = results.len();
             results.extend(tried.take_while(|result| result.reason != NOT_TRIED));
             if results.len() == before {
-                return Err(Error::protocol("the server attempted none of the renewals in a message"));
+                return Err(Error::protocol(
+                    "the server attempted none of the renewals in a message",
+                ));
             }
         }
         Ok(results)
@@ -115,7 +117,11 @@ impl KeepAlive {
             let left = last_start.saturating_duration_since(Instant::now());
             let error = match self.send(message.clone(), left).await {
                 Ok(answer) if is_answered(message, &answer) => return Ok(answer),
-                Ok(_) => return Err(Error::protocol("the server's response does not have one result per renewal")),
+                Ok(_) => {
+                    return Err(Error::protocol(
+                        "the server's response does not have one result per renewal",
+                    ));
+                }
                 Err(error) => error,
             };
             self.open = None;

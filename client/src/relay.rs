@@ -140,7 +140,9 @@ impl Client {
             let (head, refused, wish) = (&head, &refused, wish.clone());
             async move {
                 let Some(body) = body else {
-                    return Err(Status::failed_precondition("cannot retry the request because part of its body was already sent"));
+                    return Err(Status::failed_precondition(
+                        "cannot retry the request because part of its body was already sent",
+                    ));
                 };
                 drop(take(refused));
                 let mut outgoing = outgoing(head, said.into_parts().0, body);

@@ -48,7 +48,9 @@ impl Wrapping {
         };
         let bytes = info.to_bytes().ok();
         let info = bytes.and_then(|bytes| v1::WrapInfo::decode(bytes).ok());
-        let info = info.ok_or_else(|| Error::protocol("failed to decode the response's wrapping information"))?;
+        let info = info.ok_or_else(|| {
+            Error::protocol("failed to decode the response's wrapping information")
+        })?;
         *self.info.lock().unwrap_or_else(PoisonError::into_inner) = Some(info);
         Ok(true)
     }
@@ -70,9 +72,9 @@ impl Client {
         let done = call(client.clone()).await;
         match client.take_wrap_info() {
             Some(info) => Ok(info),
-            None => Err(done.err().unwrap_or_else(|| {
-                Error::protocol("the server returned no response to wrap")
-            })),
+            None => Err(done
+                .err()
+                .unwrap_or_else(|| Error::protocol("the server returned no response to wrap"))),
         }
     }
 

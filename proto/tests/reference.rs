@@ -55,7 +55,10 @@ fn the_reference_is_what_the_contract_says() {
     assert_eq!(kept, pages.keys().cloned().collect::<Vec<_>>());
     for (name, text) in &pages {
         let kept = fs::read_to_string(docs.join(name)).unwrap();
-        assert!(kept == *text, "docs/api/{name} is out of date: run `make docs`");
+        assert!(
+            kept == *text,
+            "docs/api/{name} is out of date: run `make docs`"
+        );
     }
 }
 

@@ -106,7 +106,9 @@ impl RenewerState {
         state.check_room(state.leases.contains_key(&id))?;
         if let Some(name) = owner {
             let token = state.tokens.get_mut(name);
-            let token = token.ok_or_else(|| Error::config("the lease's token has not been added to the renewer"))?;
+            let token = token.ok_or_else(|| {
+                Error::config("the lease's token has not been added to the renewer")
+            })?;
             token.leases.insert(id.clone());
         }
         let lease = Lease {

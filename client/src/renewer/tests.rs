@@ -270,7 +270,10 @@ async fn thousands_live_on_in_few_messages() {
     };
     // Over 10 minutes, TTLs of 20 to 39 s are renewed about every 15 to 26 s.
     assert!(renewals > 2_000 * 20 && renewals < 2_000 * 50, "{renewals}");
-    assert!(messages * 40 < renewals, "{renewals} renewals in {messages} messages");
+    assert!(
+        messages * 40 < renewals,
+        "{renewals} renewals in {messages} messages"
+    );
     // Only the latest unread event of each lease is kept.
     let mut told = 0;
     while let Ok((_, news)) = timeout(Duration::ZERO, board.next()).await {

@@ -67,7 +67,8 @@ impl ForwardService for Receiver {
             return Err(unknown().into());
         };
         let call = read(request.body);
-        let call = call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+        let call =
+            call.map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
         // Node-local calls are never forwarded.
         if call.kind().access == Access::Here {
             return Err(unknown().into());
@@ -88,7 +89,11 @@ impl ForwardService for Receiver {
     ) -> Result<Response<ForwardResponse>, Status> {
         use forward_restore_request::Part;
         let mut parts = request.into_inner();
-        let malformed = || Status::from(Error::invalid_argument("the forwarded restore request is malformed or incomplete"));
+        let malformed = || {
+            Status::from(Error::invalid_argument(
+                "the forwarded restore request is malformed or incomplete",
+            ))
+        };
         let idle = Duration::from_millis(RESTORE_IDLE_MS);
         let first = tokio::time::timeout(idle, parts.message()).await;
         let first = first.map_err(|_| malformed())??;
@@ -120,7 +125,10 @@ impl ForwardService for Receiver {
 /// Builds the context of a forwarded call, including its caller and deadline.
 fn context_of(request: &mut ForwardRequest) -> Result<Context, Status> {
     if request.format > FORMAT + u32::from(request.wrap.is_some()) {
-        return Err(Error::internal("the call was forwarded by a newer node in an unsupported format").into());
+        return Err(Error::internal(
+            "the call was forwarded by a newer node in an unsupported format",
+        )
+        .into());
     }
     let left = Duration::from_millis(request.timeout_ms);
     // A restore has the longest deadline, so no member legitimately sends a longer timeout.

@@ -49,8 +49,10 @@ impl UnauthenticatedCall for v1::JoinRequest {
         let fits = (1..=JOIN_ADDRESSES_MAX).contains(&addresses.len())
             && addresses.iter().all(|a| (3..=255).contains(&a.len()));
         if !fits {
-            let message = format!("peer_addresses: must have 1 to {JOIN_ADDRESSES_MAX} addresses of the form \
-                 host:port");
+            let message = format!(
+                "peer_addresses: must have 1 to {JOIN_ADDRESSES_MAX} addresses of the form \
+                 host:port"
+            );
             return Err(Error::invalid_argument(message));
         }
         if self.join_token.is_empty() {

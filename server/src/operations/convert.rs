@@ -14,7 +14,9 @@ pub fn ttl(field: &str, duration: Option<&Duration>) -> Result<TtlRequest, Error
         return Ok(TtlRequest::Default);
     };
     if duration.nanos < 0 || duration.nanos > 999_999_999 {
-        return Err(Error::invalid_argument(format!("{field}: invalid duration")));
+        return Err(Error::invalid_argument(format!(
+            "{field}: invalid duration"
+        )));
     }
     // Round a positive sub-second duration up, because zero would mean the default.
     let seconds = match (duration.seconds, duration.nanos) {

@@ -166,7 +166,8 @@ fn target(number: i32) -> Result<Shares, Error> {
 }
 
 fn count(field: &str, number: u32) -> Result<u8, Error> {
-    u8::try_from(number).map_err(|_| Error::invalid_argument(format!("{field}: must be at most 255")))
+    u8::try_from(number)
+        .map_err(|_| Error::invalid_argument(format!("{field}: must be at most 255")))
 }
 
 /// Wraps the bytes of a key share. The attempt validates their length.

@@ -120,8 +120,8 @@ fn open<C: UnauthenticatedCall>(
     remote: Option<SocketAddr>,
 ) -> Opened<'_> {
     Box::pin(async move {
-        let call =
-            C::decode(body).map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+        let call = C::decode(body)
+            .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
         call.answer(on, remote).await.map(Answer::new)
     })
 }

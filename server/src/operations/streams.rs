@@ -52,7 +52,9 @@ impl Call for v1::WatchRequest {
         }
         if has_twice(&self.tokens) {
             // A duplicate costs as much as a distinct token.
-            return Err(Error::invalid_argument("tokens: must not contain duplicates"));
+            return Err(Error::invalid_argument(
+                "tokens: must not contain duplicates",
+            ));
         }
         Watched::open(permit)?;
         let view = scope.context.view;
@@ -88,7 +90,8 @@ pub fn watch_action(request: &v1::WatchRequest) -> Result<WatchLeases, Error> {
     let accessor = match request.accessor.as_str() {
         "" => None,
         text => Some(
-            Accessor::parse(text).ok_or_else(|| Error::invalid_argument("accessor: invalid accessor"))?,
+            Accessor::parse(text)
+                .ok_or_else(|| Error::invalid_argument("accessor: invalid accessor"))?,
         ),
     };
     Ok(WatchLeases {

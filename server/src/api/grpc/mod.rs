@@ -147,8 +147,8 @@ impl UnaryService<Bytes> for Unary {
                 Err(request) => request,
             };
             let (metadata, extensions, body) = request.into_parts();
-            let call =
-                read(body).map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
+            let call = read(body)
+                .map_err(|_| Error::invalid_argument("failed to decode the request message"))?;
             let is_list = call.kind().is_list;
             let request = tonic::Request::from_parts(metadata, extensions, call);
             let mut answer = services

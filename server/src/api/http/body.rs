@@ -110,7 +110,8 @@ impl Pairs {
         }
         let pairs = Self::parse(query, "invalid query string")?;
         if pairs.len() > HTTP_QUERY_PAIRS_MAX {
-            let message = format!("the query string has more than {HTTP_QUERY_PAIRS_MAX} parameters");
+            let message =
+                format!("the query string has more than {HTTP_QUERY_PAIRS_MAX} parameters");
             return Err(Error::invalid_argument(message));
         }
         let pairs = pairs.into_iter().map(|(name, value)| Pair {

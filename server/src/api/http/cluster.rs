@@ -22,8 +22,7 @@ const AUTOPILOT: &str = "/v1/sys/storage/raft/autopilot/state";
 const AUTOPILOT_CONFIGURATION: &str = "/v1/sys/storage/raft/autopilot/configuration";
 
 /// The warning on a response that no quorum has confirmed.
-const WITHOUT_QUORUM: &str =
-    "there is no quorum: this response and the token's authorization are based on this \
+const WITHOUT_QUORUM: &str = "there is no quorum: this response and the token's authorization are based on this \
      node's last known state";
 
 impl HttpCall for v1::GetClusterStatusRequest {

@@ -318,7 +318,10 @@ mod tests {
             let hidden = WORDS[..at]
                 .iter()
                 .any(|(other, before, ..)| other == reason && place.starts_with(before));
-            assert!(!hidden, "{reason} at {place:?} is shadowed by an earlier row");
+            assert!(
+                !hidden,
+                "{reason} at {place:?} is shadowed by an earlier row"
+            );
         }
     }
 }

@@ -73,7 +73,8 @@ pub async fn serve(
         Operation::Read => (Method::GET, query_of(&data)?, Vec::new()),
         // No route here supports a recursive scan.
         Operation::List | Operation::Scan => {
-            let list = Method::from_bytes(b"LIST").map_err(|_| Error::internal("failed to construct the LIST method"))?;
+            let list = Method::from_bytes(b"LIST")
+                .map_err(|_| Error::internal("failed to construct the LIST method"))?;
             (list, String::new(), Vec::new())
         }
         Operation::Delete => (Method::DELETE, String::new(), Vec::new()),
@@ -106,7 +107,8 @@ fn query_of(data: &[u8]) -> Result<String, Error> {
     if data.trim_ascii().is_empty() {
         return Ok(String::new());
     }
-    let wrong = || Error::invalid_argument("data: read parameters must be a JSON object of strings");
+    let wrong =
+        || Error::invalid_argument("data: read parameters must be a JSON object of strings");
     let Ok(Value::Object(fields)) = serde_json::from_slice(data) else {
         return Err(wrong());
     };

@@ -151,7 +151,8 @@ impl HttpCall for v1::StartRekeyRequest {
             .count("stored_shares")?
             .is_some_and(|count| count > 1)
         {
-            let message = "stored_shares: must be 0 or 1, because the seal provider stores a single key";
+            let message =
+                "stored_shares: must be 0 or 1, because the seal provider stores a single key";
             return Err(Error::invalid_argument(message));
         }
         Ok(Self {

@@ -18,7 +18,9 @@ impl HttpCall for v1::GetMetricsRequest {
     fn from_http(input: &mut Input) -> Result<Self, Error> {
         match input.query.get("format") {
             None | Some("" | "json" | "prometheus") => Ok(Self {}),
-            Some(_) => Err(Error::invalid_argument("format: must be json or prometheus")),
+            Some(_) => Err(Error::invalid_argument(
+                "format: must be json or prometheus",
+            )),
         }
     }
 

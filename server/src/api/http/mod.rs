@@ -158,7 +158,11 @@ async fn dispatch(services: Arc<Services>, request: Request<Body>) -> Result<Rep
     }
     if !route::is_ours(uri.path()) {
         let (status, code) = (StatusCode::NOT_FOUND, Code::NotFound);
-        return Ok(Reply::error(status, code, "unknown path: the API is served under /v1"));
+        return Ok(Reply::error(
+            status,
+            code,
+            "unknown path: the API is served under /v1",
+        ));
     }
     let query = Pairs::of_query(uri.query().unwrap_or_default())?;
     let Some(operation) = route::operation(&parts.method, |name| query.is_true(name)) else {

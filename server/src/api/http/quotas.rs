@@ -23,7 +23,8 @@ fn name(input: &Input) -> String {
 /// Takes a non-negative integer field, which defaults to 0.
 fn number(input: &mut Input, field: &'static str) -> Result<u64, Error> {
     let asked = input.fields.integer(field)?.unwrap_or_default();
-    u64::try_from(asked).map_err(|_| Error::invalid_argument(format!("{field}: must not be negative")))
+    u64::try_from(asked)
+        .map_err(|_| Error::invalid_argument(format!("{field}: must not be negative")))
 }
 
 /// Takes the fields that clients copy from a read. The path determines both.

@@ -102,7 +102,11 @@ impl Standing {
                 .parse()
                 .ok()
                 .filter(|code| (200..1000).contains(code))
-                .ok_or_else(|| Error::invalid_argument(format!("{name}: must be an HTTP status code from 200 to 999"))),
+                .ok_or_else(|| {
+                    Error::invalid_argument(format!(
+                        "{name}: must be an HTTP status code from 200 to 999"
+                    ))
+                }),
         };
         let (active, standby) = (asked("activecode", 200)?, asked("standbycode", 429)?);
         let (sealed, none) = (asked("sealedcode", 503)?, asked("uninitcode", 501)?);
@@ -246,7 +250,8 @@ pub(super) fn init_request(input: &mut Input) -> Result<v1::InitRequest, Error> 
         .count("stored_shares")?
         .is_some_and(|count| count > 1)
     {
-        let message = "stored_shares: must be 0 or 1, because the seal provider stores a single key";
+        let message =
+            "stored_shares: must be 0 or 1, because the seal provider stores a single key";
         return Err(Error::invalid_argument(message));
     }
     Ok(call)
