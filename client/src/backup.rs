@@ -32,10 +32,16 @@ impl Snapshot {
     ///
     /// # Errors
     /// Fails if the stream is interrupted. The data received so far is then incomplete.
+    pub async fn next_chunk(&mut self) -> Result<Option<impl AsRef<[u8]> + use<>>, Error> {
+        let chunk = self.pieces.message().await;
+        let chunk = chunk.map_err(|status| Error::from_status(&status, ""))?;
+        Ok(chunk.map(|chunk| chunk.data))
+    }
+
+    /// The former name of [`Snapshot::next_chunk`].
+    #[deprecated(note = "renamed to `next_chunk`")]
     pub async fn piece(&mut self) -> Result<Option<impl AsRef<[u8]> + use<>>, Error> {
-        let piece = self.pieces.message().await;
-        let piece = piece.map_err(|status| Error::from_status(&status, ""))?;
-        Ok(piece.map(|piece| piece.data))
+        self.next_chunk().await
     }
 }
 

@@ -128,9 +128,16 @@ impl Builder {
 
     /// Records the request ID of each response, for [`Client::last_request_id`].
     #[must_use]
-    pub fn note_request_ids(mut self) -> Self {
+    pub fn record_request_ids(mut self) -> Self {
         self.note_request_ids = true;
         self
+    }
+
+    /// The former name of [`Builder::record_request_ids`].
+    #[deprecated(note = "renamed to `record_request_ids`")]
+    #[must_use]
+    pub fn note_request_ids(self) -> Self {
+        self.record_request_ids()
     }
 
     /// Builds the client. Must be called within a Tokio runtime.

@@ -121,7 +121,7 @@ pub use keep_alive::KeepAlive;
 pub use limits::{CONNECT_TIMEOUT_MS, DEADLINE_MS, READ_ATTEMPT_MS, RENEWER_LEASES_MAX};
 pub use policies::CapabilitiesOf;
 pub use relay::{APPLIED_HEADER, REQUEST_ID_HEADER, Relayed, remove_connection_headers};
-pub use renewer::{GivenLife, Renewable, RenewableKey, RenewalEvent, Renewer};
+pub use renewer::{LeaseTerms, Renewable, RenewableKey, RenewalEvent, Renewer};
 pub use seal::InitKeys;
 pub use secret::Secret;
 /// gRPC status codes.
@@ -136,6 +136,10 @@ pub type Kept = Renewable;
 #[deprecated(note = "renamed to `RenewalEvent`")]
 pub type News = RenewalEvent;
 
+/// The former name of [`LeaseTerms`].
+#[deprecated(note = "renamed to `LeaseTerms`")]
+pub type GivenLife = LeaseTerms;
+
 /// The protobuf messages of the API, and the well-known types that they use.
 pub mod proto {
     pub use prost_types::{Duration, Timestamp};
@@ -143,7 +147,7 @@ pub mod proto {
 }
 
 /// Converts a duration for use in a message field, capped at protobuf's maximum.
-pub fn lasting(duration: std::time::Duration) -> Option<proto::Duration> {
+pub fn proto_duration(duration: std::time::Duration) -> Option<proto::Duration> {
     let longest = proto::Duration {
         seconds: i64::try_from(limits::DURATION_SECONDS_MAX).unwrap_or(i64::MAX),
         nanos: 0,
@@ -156,13 +160,19 @@ pub fn lasting(duration: std::time::Duration) -> Option<proto::Duration> {
     )
 }
 
+/// The former name of [`proto_duration`].
+#[deprecated(note = "renamed to `proto_duration`")]
+pub fn lasting(duration: std::time::Duration) -> Option<proto::Duration> {
+    proto_duration(duration)
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     #[test]
     fn durations_are_as_long_as_fields_can_say() {
-        let seconds = |duration| super::lasting(duration).map(|lasting| lasting.seconds);
+        let seconds = |duration| super::proto_duration(duration).map(|capped| capped.seconds);
         assert_eq!(seconds(Duration::from_secs(3600)), Some(3600));
         assert_eq!(seconds(Duration::MAX), Some(315_576_000_000));
     }

@@ -356,7 +356,7 @@ async fn request_ids_are_noted_when_asked_for() {
     let noting = Client::builder()
         .address(server.url())
         .token(Secret::new(ROOT))
-        .note_request_ids()
+        .record_request_ids()
         .build()
         .unwrap();
     noting.lookup_self().await.unwrap();

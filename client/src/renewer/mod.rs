@@ -90,7 +90,7 @@ pub enum RenewalEvent {
 
 /// The TTL and renewability with which a token or lease was issued.
 #[derive(Clone, Copy, Debug)]
-pub struct GivenLife {
+pub struct LeaseTerms {
     /// When the request for it was sent. The TTL counts from this time.
     pub asked_at: Instant,
     /// The TTL, or `None` if it does not expire.
@@ -99,7 +99,7 @@ pub struct GivenLife {
     pub renewable: bool,
 }
 
-impl GivenLife {
+impl LeaseTerms {
     /// Schedules the first renewal at the given time, or by default before two thirds of the TTL
     /// have passed.
     fn terms(self, first: Option<Instant>) -> Terms {
@@ -161,13 +161,23 @@ impl Renewer {
     ///
     /// # Errors
     /// Fails if the renewer has reached its limit of leases or of unread events.
-    pub fn keep(
+    pub fn add_lease(
         &self,
         lease_id: impl Into<String>,
         increment: Option<Duration>,
     ) -> Result<(), Error> {
         let terms = Terms::now(increment.map(wire).transpose()?);
         self.board.keep(lease_id.into(), None, terms)
+    }
+
+    /// The former name of [`Renewer::add_lease`].
+    #[deprecated(note = "renamed to `add_lease`")]
+    pub fn keep(
+        &self,
+        lease_id: impl Into<String>,
+        increment: Option<Duration>,
+    ) -> Result<(), Error> {
+        self.add_lease(lease_id, increment)
     }
 
     /// Adds a token other than the client's own. It is renewed over the same stream, before two
@@ -183,7 +193,7 @@ impl Renewer {
         &self,
         name: impl Into<String>,
         token: Secret,
-        given: GivenLife,
+        given: LeaseTerms,
     ) -> Result<(), Error> {
         (self.board).keep_token(name.into(), token, given.terms(None))
     }
@@ -197,7 +207,7 @@ impl Renewer {
         &self,
         name: &str,
         lease_id: impl Into<String>,
-        given: GivenLife,
+        given: LeaseTerms,
         first: Instant,
     ) -> Result<(), Error> {
         let terms = given.terms(Some(first));

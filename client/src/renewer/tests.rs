@@ -458,7 +458,7 @@ async fn a_dropped_renewer_leaves_no_task() {
         .build()
         .unwrap();
     let renewer: Renewer = client.renewer().and_token(None);
-    renewer.keep("a/lease", None).unwrap();
+    renewer.add_lease("a/lease", None).unwrap();
     let shown = format!("{renewer:?}");
     assert!(
         !shown.contains("canary") && shown.contains("leases: 1"),
