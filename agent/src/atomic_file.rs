@@ -1,5 +1,5 @@
-//! Replaces a file in one step. A reader sees the old text or the new one, and never with wider permissions than it
-//! shall have.
+//! Atomic file replacement. A reader sees either the old or the new content, and never with broader
+//! permissions than configured.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -7,16 +7,16 @@ use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// Only the agent can read a file until it is complete.
+/// Mode of a file while it is being written.
 const PRIVATE: u32 = 0o600;
 
-/// Finds out whether a file can be made there.
+/// Checks that a file can be created next to `path`.
 pub(crate) fn check(path: &Path) -> io::Result<()> {
     fs::remove_file(create_beside(path)?.0)
 }
 
-/// Gives a file this text and this mode, whatever the umask says. `prepare` sees the new file before anybody else does,
-/// to set its owner. After an error the old file is as it was.
+/// Replaces a file with `text` and `mode`, regardless of the umask. `prepare` runs before the file
+/// becomes visible, for example to set its owner. On error, the old file is unchanged.
 pub(crate) fn replace(
     path: &Path,
     text: &[u8],
@@ -31,13 +31,13 @@ pub(crate) fn replace(
         fs::rename(&aside, path)
     });
     if replaced.is_err() {
-        // The first error is the one to tell.
+        // Report the first error, not this one.
         let _ = fs::remove_file(&aside);
     }
     replaced
 }
 
-/// Makes a hidden file in the same folder, under a name that nobody has.
+/// Creates a hidden, randomly named file in the same directory.
 fn create_beside(path: &Path) -> io::Result<(PathBuf, File)> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let chance = RandomState::new().build_hasher().finish();

@@ -1,12 +1,12 @@
-//! `tenure agent`: stands beside a service, so that the service never handles a token. It logs in
-//! (`auth`), hands the token to files (`sink`), answers the service's calls with it (`proxy`), keeps what
-//! was leased (`cache`, `lifetimes`) and writes secrets into files (`template`). It decides nothing about
-//! rights: whatever it sends is judged by the cluster.
+//! `tenure agent` runs next to a service, so that the service never handles a token. It logs in
+//! (`auth`), writes the token to files (`sink`), proxies the service's requests (`proxy`), caches
+//! and renews leases (`cache`, `lifetimes`), and renders secrets to files (`template`). It makes no
+//! authorization decisions: the cluster authorizes every request.
 //!
 //! ```text
 //!   auth ──▶ session ──▶ sink, template, proxy ──▶ cache ──▶ cluster
 //!                                                   ▲
-//!                                       lifetimes ──┘  what ends anywhere is answered no more
+//!                                       lifetimes ──┘  evicts expired and revoked entries
 //! ```
 
 mod atomic_file;

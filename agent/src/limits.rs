@@ -1,95 +1,98 @@
-//! Every bound of the agent, with its unit in its name.
+//! Limits of the agent. Each name includes its unit.
 
-/// Most tokens that one watch names: the server's bound.
+/// Maximum tokens in one watch. Matches the server's limit.
 pub const WATCH_TOKENS_MAX: usize = 1_000;
-/// A watch begins anew for further tokens after so long at the earliest.
+/// Minimum interval between restarts of a watch to add tokens.
 pub const LIFETIMES_WATCH_PACE_MS: u64 = 250;
-/// A watch that was refused is tried again after so long.
+/// Delay before a rejected watch is retried.
 pub const LIFETIMES_WATCH_RETRY_MS: u64 = 1_000;
-/// A lease is renewed first once its token is watched, or after so long.
+/// Maximum time that a lease's first renewal waits for its token to be watched.
 pub const LIFETIMES_WATCH_WAIT_MS: u64 = 5_000;
 
-/// Bytes of a template, and of a text that its functions make.
+/// Maximum size of a template, and of a string that a template function produces.
 pub const TEMPLATE_BYTES_MAX: usize = 8 << 20;
-/// Turns of all loops of one rendering.
+/// Maximum total loop iterations in one rendering.
 pub const TEMPLATE_TURNS_MAX: u64 = 1_000_000;
-/// Spaces before a line.
+/// Maximum indentation, in spaces.
 pub const TEMPLATE_INDENT_MAX: usize = 1_000;
-/// So deep `executeTemplate` may call itself.
+/// Maximum recursion depth of `executeTemplate`.
 pub const TEMPLATE_DEPTH_MAX: usize = 10;
-/// How often a secret without a lease is read anew, unless the configuration says so.
+/// Default interval for re-reading a secret that has no lease.
 pub const TEMPLATE_INTERVAL_MS: u64 = 300_000;
-/// How often a file that a template shows is looked at.
+/// Poll interval for files that a template reads.
 pub const TEMPLATE_FILE_MS: u64 = 2_000;
-/// So long the command of a template may run, unless the configuration says so.
+/// Default timeout of a template's command.
 pub const TEMPLATE_COMMAND_MS: u64 = 30_000;
-/// Secrets that are read at the same time, unless the configuration says so.
+/// Default number of secrets read concurrently.
 pub const TEMPLATE_CONNECTIONS: usize = 10;
-/// The most that it may say.
+/// Highest configurable number of concurrent reads.
 pub const TEMPLATE_CONNECTIONS_MAX: u64 = 1_000;
-/// A secret whose lease has ended is read anew so long after the last time at the earliest.
+/// Minimum interval between reads of a secret whose lease has expired or been revoked.
 pub const TEMPLATE_LEASE_MS_MIN: u64 = 2_000;
-/// The wait after the first failure to read a secret; it doubles with each.
+/// Initial backoff after a failed secret read. It doubles with each failure.
 pub const TEMPLATE_RETRY_MS: u64 = 250;
-/// The longest wait.
+/// Maximum backoff after a failed secret read.
 pub const TEMPLATE_RETRY_MS_MAX: u64 = 60_000;
-/// Failures in a row after which `exit_on_retry_failure` ends the agent.
+/// Consecutive failures after which `exit_on_retry_failure` stops the agent.
 pub const TEMPLATE_FAILURES_MAX: u32 = 12;
-/// So long the program of `exec` may take to end, before it is killed.
+/// Time that the `exec` child process has to exit before it is killed.
 pub const EXEC_END_MS_MAX: u64 = 30_000;
-/// A call of the agent's own is given up after so long, retries included: longer than a failover takes.
+/// Timeout of the agent's own calls, including retries. Longer than a failover.
 pub const CLUSTER_CALL_MS_MAX: u64 = 20_000;
-/// So long the parts of the agent may take to end.
+/// Time that the agent's tasks have to stop at shutdown.
 pub const END_MS_MAX: u64 = 10_000;
-/// Most bytes of a file with a secret.
+/// Maximum size of a file that holds a secret.
 pub const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
-/// What is left of a life when the agent looks for a new login, in parts of it.
+/// The agent logs in again when the remaining TTL falls to the full TTL divided by this.
 pub const LOGIN_ROOM_PART: u32 = 3;
-/// The wait before a stream is opened anew that tells when the token ends.
+/// Delay before the watch on the agent's own token is reopened.
 pub const END_WATCH_RETRY_MS: u64 = 5_000;
-/// How often the agent looks whether its token still lives, where it may not watch that.
+/// Interval for polling the token's validity, if the agent may not watch it.
 pub const END_LOOK_MS: u64 = 60_000;
-/// How often the agent asks whether a wrapped token was opened, while no server answers.
+/// Retry interval for checking whether a wrapped token was unwrapped, while no server responds.
 pub const OPENING_LOOK_MS: u64 = 1_000;
-/// The first wait after a sink that took no token, and the longest.
+/// Initial backoff after a failed sink write.
 pub const SINK_RETRY_MS_MIN: u64 = 1_000;
-/// See above.
+/// Maximum backoff after a failed sink write.
 pub const SINK_RETRY_MS_MAX: u64 = 60_000;
 
-/// Most answers that the cache keeps. The one that was asked for least lately goes first.
+/// Maximum cached responses. The least recently used one is evicted first.
 pub const CACHE_ENTRIES_MAX: usize = 50_000;
-/// Most bytes of all answers that it keeps.
+/// Maximum total size of cached responses.
 pub const CACHE_BYTES_MAX: usize = 128 << 20;
-/// How often it is looked for answers that are over.
+/// Interval between sweeps for expired cache entries.
 pub const CACHE_SWEEP_MS: u64 = 30_000;
-/// What is left of a life at its end isn't handed out any more: a tenth of it, and no more than this.
+/// An entry is not served during the last 10% of its TTL, up to this long.
 pub const LAST_MS_MAX: u64 = 30_000;
-/// Most calls to the cluster for which others wait, or that go on though their caller has hung up.
+/// Maximum cluster calls that other requests wait for, or that continue after their caller
+/// disconnects.
 pub const SHARED_CALLS_MAX: usize = 1_024;
-/// So many paths are remembered that hold nothing on a lease: equal requests for them don't wait for one another.
+/// Maximum paths remembered as having no lease. Identical requests for these do not wait for each
+/// other.
 pub const PLAIN_PATHS_MAX: usize = 4_096;
-/// A request that is passed on is given up after so long, unless its caller wants to wait less.
+/// Timeout of a forwarded request, unless its caller sets a shorter one.
 pub const FORWARD_MS_MAX: u64 = 60_000;
-/// Most bytes of an answer for a template.
+/// Maximum size of a response for a template.
 pub const TEMPLATE_ANSWER_BYTES_MAX: usize = 16 << 20;
-/// How often it is looked whether the certificates by which the cluster is called were exchanged.
+/// Interval for reloading the TLS certificates used to call the cluster.
 pub const CERTIFICATES_LOOK_MS: u64 = 30_000;
-/// Ends of leases that templates haven't heard of yet. After more than that they look at all of theirs.
+/// Lease termination events buffered for templates. After an overflow, templates recheck all their
+/// leases.
 pub const LEASE_ENDS_MAX: usize = 1_024;
-/// Most steps of a patch that a pod has for the container of its agent.
+/// Maximum operations in a pod's JSON patch for its agent container.
 pub const CONTAINER_PATCH_STEPS_MAX: usize = 100;
-/// Most names in the place that such a step changes.
+/// Maximum path segments in such an operation.
 pub const CONTAINER_PATCH_DEPTH_MAX: usize = 16;
-/// Most bytes of what the API server asks the webhook: it takes 3 MiB itself, and sends the object and the one
-/// before it.
+/// Maximum size of an admission review. The API server accepts objects up to 3 MiB, and sends both
+/// the new and the old one.
 pub const REVIEW_BYTES_MAX: usize = 7 << 20;
-/// Longest time that the webhook has for an answer: the API server waits no longer.
+/// Maximum time for the webhook to respond. The API server does not wait longer.
 pub const REVIEW_MS_MAX: u64 = 30_000;
-/// Most characters of a warning: Kubernetes shows no more.
+/// Maximum length of a warning. Kubernetes truncates longer ones.
 pub const WARNING_CHARS_MAX: usize = 256;
-/// Most warnings for one pod.
+/// Maximum warnings for one pod.
 pub const WARNINGS_MAX: usize = 16;
-/// So often a request waits for an equal one before it goes by itself.
+/// Maximum times that a request waits for an identical one before it is sent on its own.
 pub const SHARED_WAITS_MAX: usize = 3;
-/// Most bytes of a path in the log.
+/// Maximum length of a logged path.
 pub const LOGGED_PATH_BYTES_MAX: usize = 2_048;

@@ -1,10 +1,9 @@
-//! The sequencer of the active node: takes transactions in order, sends back those whose
-//! reads no longer hold, and puts what is already queued into one log entry (group commit;
-//! it never waits to fill a batch). Entries are proposed for one leadership only (the
-//! fence): a leader that lost power can't write what it decided before.
+//! The active node's sequencer. It orders transactions, rejects those whose reads are stale, and
+//! puts the queued ones into one log entry (group commit, without waiting for a batch to fill).
+//! Entries are fenced to one leadership, so a deposed leader cannot write what it planned earlier.
 //!
-//! **Invariant:** a transaction is proposed at most once. When its entry's fate is unknown
-//! the submitter is told so, and nothing here tries again.
+//! **Invariant:** a transaction is proposed at most once. If the outcome of its entry is unknown,
+//! the submitter gets [`SubmitError::MaybeApplied`] and nothing here retries.
 
 mod task;
 
@@ -31,59 +30,59 @@ use crate::{
     types::{LeaderId, Revision, TypeConfig},
 };
 
-/// Entries proposed and not yet applied. Two keep the disk busy while the next batch fills;
-/// more would make batches smaller (eight were measured to lose).
+/// Maximum entries proposed but not yet applied. Two keep the disk busy while the next batch fills.
+/// More would shrink the batches (eight measured slower).
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 2;
-/// Transactions waiting for the sequencer; beyond it submitters are refused at once.
+/// Maximum queued transactions. Further submissions are rejected immediately.
 pub const QUEUED_MAX: usize = 8_192;
 
-/// Why a transaction has no revision.
+/// An error from submitting a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// Something that it read has changed since. Nothing was applied: read again and retry.
-    #[error("a record that the transaction read was changed in the meantime")]
+    /// A record in the read set has changed. Nothing was applied; plan again and retry.
+    #[error("transaction conflict: a record that it read was modified concurrently")]
     Conflict,
     /// This node is not active. Nothing was applied.
-    #[error("this node is not the active one")]
+    #[error("this node is not the active node")]
     NotActive,
     /// The deadline passed before it was proposed. Nothing was applied.
     #[error("the deadline passed before the transaction was proposed")]
     Expired,
-    /// Leadership or the node was lost while the entry was on its way.
+    /// Leadership was lost, or the node stopped, while the entry was in flight.
     #[error(
         "leadership changed while the transaction was being committed: it may have been applied"
     )]
     MaybeApplied,
     /// The transaction exceeds its size limit. Nothing was applied.
-    #[error("the transaction has {bytes} bytes; the limit is {TRANSACTION_BYTES_MAX}")]
+    #[error("the transaction is too large: {bytes} bytes, the limit is {TRANSACTION_BYTES_MAX}")]
     TooLarge {
-        /// Bytes of its keys and values.
+        /// Total size of its keys and values.
         bytes: usize,
     },
-    /// Too many transactions wait. Nothing was applied.
-    #[error("too many transactions are waiting")]
+    /// The queue is full. Nothing was applied.
+    #[error("too many transactions are queued")]
     Overloaded,
 }
 
-/// Staged pieces of a backup that take the place of all records above the seam, before the
-/// transaction's own writes.
+/// The final step of a restore: staged backup chunks replace all application records, before the
+/// transaction's own writes are applied.
 pub(crate) struct SwapIn {
     pub message: wire::SwapIn,
-    /// Revision of the state that was saved: that of the transaction will be above it.
+    /// Revision of the backed-up state. The transaction's revision will exceed it.
     pub revision: Revision,
-    /// The pieces, which nobody may have touched since they were read at this revision. What the
-    /// transaction itself has read is another matter, and may be newer.
+    /// The staged chunks and the revision they were read at; they must be unchanged since. This is
+    /// separate from the transaction's own read set, which may be newer.
     pub staged: (Revision, ReadSet),
 }
 
-/// What the sequencer says instead of a revision.
+/// The sequencer's reason for not committing a transaction.
 #[derive(Debug)]
 pub(crate) enum Refusal {
-    /// Something that was read changed. `changed` is the revision of the newest change. It may
-    /// not be applied yet; a state that is older would conflict again. `staged`: what a restore
-    /// staged was touched, and a new state doesn't help.
+    /// The read set is stale. `changed` is the revision of the newest conflicting write, which may
+    /// not be applied yet; a plan on an older state would conflict again. `staged` means that a
+    /// restore's staged chunks changed, so planning again does not help.
     Conflict { changed: Revision, staged: bool },
-    /// Anything else.
+    /// Any other error.
     Other(SubmitError),
 }
 
@@ -93,16 +92,16 @@ impl From<SubmitError> for Refusal {
     }
 }
 
-/// What a node's sequencers have proposed since the process began.
+/// Totals proposed by this node's sequencers since the process started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProposedCounts {
     /// Log entries.
     pub entries: u64,
-    /// Transactions in them.
+    /// Transactions in those entries.
     pub transactions: u64,
-    /// Puts, deletes and range deletes in those.
+    /// Puts, deletes and range deletes in those transactions.
     pub operations: u64,
-    /// Bytes of their keys and values.
+    /// Total size of their keys and values.
     pub bytes: u64,
 }
 
@@ -117,10 +116,9 @@ impl ProposedCounts {
     }
 }
 
-/// The counts of all sequencers of a node, one after the other.
+/// Counters shared by a node's successive sequencers.
 pub(crate) type Proposed = Arc<Mutex<ProposedCounts>>;
 
-/// The counts, to read or to add to.
 pub(crate) fn lock(proposed: &Proposed) -> MutexGuard<'_, ProposedCounts> {
     proposed.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -129,14 +127,14 @@ type Reply = oneshot::Sender<Result<Revision, Refusal>>;
 
 struct Proposal {
     txn: Txn,
-    /// Then it has an entry of its own, and is the last one of its sequencer: what was planned
-    /// on the state before must not reach the one after.
+    /// If set, the proposal gets its own entry and stops the sequencer, because transactions
+    /// planned on the old state must not be applied to the restored one.
     swap_in: Option<SwapIn>,
     deadline: Instant,
     reply: Reply,
 }
 
-/// A handle to the sequencer of one activation.
+/// A handle to a sequencer. A new one is started each time the node becomes active.
 #[derive(Clone)]
 pub struct Sequencer {
     queue: mpsc::Sender<Proposal>,
@@ -146,8 +144,8 @@ pub struct Sequencer {
 }
 
 impl Sequencer {
-    /// Starts a sequencer for one leadership. `applied` is the revision of the state after
-    /// this leadership's own opening entry: nothing of the log before it is unapplied.
+    /// Starts a sequencer for one leadership. `applied` is the state's revision after this
+    /// leadership's first entry, so all earlier entries have been applied.
     pub(crate) fn start(
         raft: Raft<TypeConfig, StateMachine>,
         leader: LeaderId,
@@ -180,18 +178,18 @@ impl Sequencer {
         sequencer
     }
 
-    /// Commits a transaction and returns its revision once it is applied here.
+    /// Commits a transaction and returns its revision once it is applied locally.
     ///
     /// # Errors
-    /// See [`SubmitError`]; all but `MaybeApplied` promise that nothing was applied.
+    /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.
     pub(crate) async fn submit(&self, txn: Txn, deadline: Instant) -> Result<Revision, Refusal> {
         self.submit_with(txn, None, deadline).await
     }
 
-    /// Like [`Self::submit`], and swaps in staged pieces first; the sequencer then ends.
+    /// Like [`Self::submit`], but `swap_in` first replaces the state and then stops the sequencer.
     ///
     /// # Errors
-    /// See [`SubmitError`]; all but `MaybeApplied` promise that nothing was applied.
+    /// See [`SubmitError`]. Every error except `MaybeApplied` guarantees that nothing was applied.
     pub(crate) async fn submit_with(
         &self,
         txn: Txn,
@@ -216,15 +214,15 @@ impl Sequencer {
                 return Err(SubmitError::NotActive.into());
             }
         }
-        // Past the deadline the entry may still be on its way; so may it be if the task died.
+        // After a timeout, or if the task died, the entry may still be in flight.
         match tokio::time::timeout_at(deadline, answer).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => Err(SubmitError::MaybeApplied.into()),
         }
     }
 
-    /// Stops proposing. What is queued is refused as not applied, what is in flight is
-    /// waited for. Returns when all of it has an answer.
+    /// Stops proposing, rejects queued transactions as not applied, and waits until all in-flight
+    /// transactions have a result.
     pub async fn stop(&self) {
         self.stop.cancel();
         self.done.cancelled().await;
@@ -235,24 +233,24 @@ impl Sequencer {
         self.stop.cancel();
     }
 
-    /// Resolves when nothing more is proposed: all that ever was is in raft's queue. Until
-    /// then no other sequencer may start in the same term, or both give out one revision.
+    /// Resolves once proposing has stopped and every proposal is in Raft's queue. Until then, no
+    /// other sequencer may start in the same term, or both would assign the same revision.
     pub async fn quiet(&self) {
         self.quiet.cancelled().await;
     }
 
-    /// Whether the sequencer has ended: by `stop`, or because a proposal failed.
+    /// Returns whether the sequencer has stopped, through `stop` or because a proposal failed.
     pub fn is_stopped(&self) -> bool {
         self.stop.is_cancelled() || self.done.is_cancelled()
     }
 
-    /// Resolves when nothing new is proposed any more. What is in flight may stay there as
-    /// long as no quorum is heard.
+    /// Resolves when the sequencer begins to stop. In-flight entries may remain pending for as long
+    /// as there is no quorum.
     pub(crate) async fn stopping(&self) {
         self.stop.cancelled().await;
     }
 
-    /// Resolves when the sequencer has ended.
+    /// Resolves when the sequencer's task has exited.
     pub async fn ended(&self) {
         self.done.cancelled().await;
     }

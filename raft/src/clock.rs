@@ -1,17 +1,19 @@
-//! Cluster time: replicated milliseconds since the epoch that never run backwards and never stand
-//! still. A life that is given in it lasts about as long by any good clock.
+//! Cluster time: replicated milliseconds since the Unix epoch that never stop or move backwards. A
+//! TTL measured in cluster time closely matches real elapsed time.
 //!
-//! It advances with a clock that counts suspend. The voters' wall clocks only correct it, by their
-//! median, so that one node with a wrong clock, even the active one, moves nothing:
+//! It advances with a monotonic clock that includes suspend time. The median of the voters' wall
+//! clocks only corrects it, so one wrong clock has no effect, even on the active node:
 //!
-//! - Small differences, and any by which it is ahead, are made up by running a twentieth faster or slower.
-//! - Where the median is far ahead, time may have passed unseen (a machine was paused), or the clocks are
-//!   wrong. Only a difference that lasts is believed; then cluster time follows at once, because what may
-//!   have ended must not live on.
-//! - While no node runs, the wall clocks alone measure time. The first one to lead goes on as far ahead of
-//!   them, or behind, as the last entry said; but not ahead of clocks that have passed it. They may have been
-//!   set right: rather a life lasts longer, by the time off at most, than that it ends early. (A clock that
-//!   counts from the machine's boot wouldn't decide it: by it, clocks that were set look like a pause.)
+//! - Small differences, and any amount by which cluster time is ahead, are corrected by running 5%
+//!   faster or slower.
+//! - If the median is far ahead, either time passed unobserved (a paused machine) or the clocks are
+//!   wrong. Cluster time jumps forward only if the difference persists. It jumps, rather than
+//!   slews, so that expired tokens and leases do not stay valid.
+//! - During a full outage, only the wall clocks measure time. The first leader resumes at the
+//!   offset from them that the last entry recorded. A positive offset is dropped if the wall clocks
+//!   have since passed cluster time, because they may have been corrected: extending a TTL by at
+//!   most the downtime is safer than expiring it early. A boot clock would not help, since a clock
+//!   adjustment and a pause look the same to it.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -20,31 +22,31 @@ use std::{
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Corrections up to this are made slowly, beyond it at once.
+/// Differences up to this size are slewed. Beyond it, cluster time may jump forward.
 pub const NEAR_MS: u64 = 1_000;
-/// Differences up to this are left alone: reading the clocks takes as long.
+/// Differences up to this size are ignored as measurement noise.
 pub const TOLERANCE_MS: u64 = 20;
-/// A node whose wall clock is farther from the median than this yields leadership.
+/// A node transfers leadership if its wall clock differs from the median by more than this.
 pub const SKEW_YIELD_MS: u64 = 10_000;
-/// A majority that is far ahead for so long is followed.
+/// How long the median must stay far ahead before cluster time jumps to it.
 pub const STEP_AFTER_MS: u64 = 30_000;
-/// Rate while slowly catching up, and while ahead, in thousandths.
+/// Clock rates, in thousandths of real time.
 const FAST: u64 = 1_050;
 const SLOW: u64 = 950;
 const NORMAL: u64 = 1_000;
 
-/// The clocks of this machine.
+/// A source of local time.
 pub trait WallClock: Send + Sync + 'static {
-    /// Wall clock, milliseconds since the epoch.
+    /// Returns the wall clock time in milliseconds since the Unix epoch.
     fn wall_ms(&self) -> u64;
 
-    /// A clock that never goes back and counts suspend (CLOCK_BOOTTIME).
+    /// Returns a monotonic time that includes suspend (`CLOCK_BOOTTIME`).
     fn boottime(&self) -> Duration {
         clock(ClockId::Boottime)
     }
 }
 
-/// The machine's own clocks.
+/// The operating system's clocks.
 pub struct SystemClock;
 
 impl WallClock for SystemClock {
@@ -56,8 +58,8 @@ impl WallClock for SystemClock {
     }
 }
 
-/// How long the machine has been suspended, in all (CLOCK_BOOTTIME minus CLOCK_MONOTONIC).
-/// If it grew during a lease read, the lease may have ended unseen.
+/// Returns the machine's total suspend time (`CLOCK_BOOTTIME` minus `CLOCK_MONOTONIC`). If it grows
+/// during a lease read, the leader lease may have expired unnoticed.
 pub fn suspended() -> Duration {
     clock(ClockId::Boottime).saturating_sub(clock(ClockId::Monotonic))
 }
@@ -74,8 +76,8 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Cluster time as this node knows it. On the active node it is what entries carry; on the
-/// others a lower bound, anchored by entries and ReadIndex answers.
+/// This node's estimate of cluster time. The active node writes it into entries. On other nodes it
+/// is a lower bound, anchored by entries and ReadIndex responses.
 pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
     state: Mutex<Anchor>,
@@ -85,23 +87,23 @@ struct Anchor {
     base_ms: u64,
     base_boot: Duration,
     rate: u64,
-    /// Cluster time minus median, as last observed; 0 until cluster time is known.
+    /// Last observed cluster time minus the median; 0 until cluster time is known.
     ahead_ms: i64,
-    /// Own wall clock minus median, as last observed.
+    /// Last observed local wall clock minus the median.
     skew_ms: i64,
-    /// Since when a majority is far ahead, by the clock that counts suspend.
+    /// Boot time since which the median has been far ahead.
     far_since: Option<Duration>,
     continuity: Continuity,
 }
 
-/// Whether this clock has run on since cluster time was last known.
+/// Whether this clock has run continuously since cluster time was last known.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Continuity {
-    /// The process has just started: cluster time is what the state carries, or later.
+    /// The process has just started. The state's time is only a lower bound.
     Unknown,
-    /// Nobody knows it better: it goes on so far ahead of the median, as soon as that is known.
+    /// No other node knows the time. Resume at this offset from the median, once there is one.
     Resumes(i64),
-    /// It is known.
+    /// Cluster time is known.
     Runs,
 }
 
@@ -120,7 +122,7 @@ impl Anchor {
 }
 
 impl ClusterClock {
-    /// A clock that starts at the time that the state carries.
+    /// Creates a clock that starts at the applied state's time.
     pub fn new(wall: Arc<dyn WallClock>, applied_ms: u64) -> Self {
         let base_boot = wall.boottime();
         Self {
@@ -141,23 +143,23 @@ impl ClusterClock {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Cluster time now, milliseconds since the epoch.
+    /// Returns cluster time in milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         let boot = self.wall.boottime();
         self.lock().at(boot)
     }
 
-    /// This node's wall clock, milliseconds since the epoch.
+    /// Returns this node's wall clock time in milliseconds since the Unix epoch.
     pub fn wall_ms(&self) -> u64 {
         self.wall.wall_ms()
     }
 
-    /// The clock that counts suspend.
+    /// Returns the monotonic time, including suspend.
     pub fn boottime(&self) -> Duration {
         self.wall.boottime()
     }
 
-    /// An entry or an answer of the active node carried `time_ms`: never be behind it.
+    /// Advances the clock to at least `time_ms`, taken from an entry or the active node.
     pub fn anchor(&self, time_ms: u64) {
         let boot = self.wall.boottime();
         let mut anchor = self.lock();
@@ -167,19 +169,21 @@ impl ClusterClock {
         }
     }
 
-    /// The active node has just said that it is `time_ms`.
+    /// Adopts the current time reported by the active node, and marks cluster time as known.
     pub fn follow(&self, time_ms: u64) {
         self.anchor(time_ms);
         self.lock().continuity = Continuity::Runs;
     }
 
-    /// Whether more is known of cluster time than what the state carries: all nodes may have been down since.
+    /// Returns whether cluster time is known. If not, there is only the state's time, and the whole
+    /// cluster may have been down since.
     pub fn is_known(&self) -> bool {
         self.lock().continuity == Continuity::Runs
     }
 
-    /// This node leads from now on. If it has heard of no other that did since it started, all may have
-    /// been down: cluster time goes on `ahead_ms` ahead of the wall clocks, as the state carries it.
+    /// Notes that this node became leader. If it has seen no other leader since it started, the
+    /// whole cluster may have been down, so cluster time resumes `ahead_ms` (as recorded in the
+    /// state) ahead of the wall clocks.
     pub fn lead(&self, ahead_ms: i64) {
         let mut anchor = self.lock();
         if anchor.continuity == Continuity::Unknown {
@@ -187,8 +191,8 @@ impl ClusterClock {
         }
     }
 
-    /// Corrects the clock by the wall clocks of the voters that are known: `known` of
-    /// `voters`, this node's own included if it votes. Without a majority nothing changes.
+    /// Corrects the clock from the `known` wall clocks of the cluster's `voters`, including this
+    /// node's if it votes. Does nothing without a majority.
     pub fn observe(&self, known: &[u64], voters: usize) {
         let median = majority_reached(known, voters);
         let (wall, boot) = (self.wall.wall_ms(), self.wall.boottime());
@@ -207,7 +211,7 @@ impl ClusterClock {
             anchor.continuity = Continuity::Runs;
         }
         anchor.rate = NORMAL;
-        // Of a process that has just started, the active node knows better.
+        // A newly started process gets the time from the active node instead of jumping.
         let runs = anchor.continuity == Continuity::Runs;
         let is_far = runs && median > now.saturating_add(NEAR_MS);
         let far_since = anchor.far_since.filter(|_| is_far).unwrap_or(boot);
@@ -229,17 +233,18 @@ impl ClusterClock {
         anchor.skew_ms = difference(wall, median);
     }
 
-    /// How far this node's wall clock is from the median of the voters, milliseconds.
+    /// Returns this node's wall clock minus the voters' median, in milliseconds.
     pub fn skew_ms(&self) -> i64 {
         self.lock().skew_ms
     }
 
-    /// How far cluster time is ahead of the median of the voters, milliseconds.
+    /// Returns cluster time minus the voters' median, in milliseconds.
     pub fn ahead_ms(&self) -> i64 {
         self.lock().ahead_ms
     }
 
-    /// The same, but 0 while it is near: what is worth remembering.
+    /// Returns the offset to record in entries: [`Self::ahead_ms`], or 0 if it is within
+    /// [`NEAR_MS`].
     pub fn far_ahead_ms(&self) -> i64 {
         let ahead_ms = self.ahead_ms();
         match ahead_ms.unsigned_abs() > NEAR_MS {
@@ -254,8 +259,8 @@ fn difference(a: u64, b: u64) -> i64 {
     if a >= b { magnitude } else { -magnitude }
 }
 
-/// The latest time that a majority of all voters has reached: with all of an odd number
-/// known, their median. Unknown clocks count as not there yet.
+/// Returns the latest time that a majority of all voters has reached. This is the median if the
+/// voter count is odd and all clocks are known. Unknown clocks count as behind.
 fn majority_reached(known: &[u64], voters: usize) -> Option<u64> {
     let mut sorted = known.to_vec();
     sorted.sort_unstable_by(|a, b| b.cmp(a));
@@ -288,14 +293,14 @@ mod tests {
     const DAY: u64 = 86_400_000;
     const T: u64 = 1_800_000_000_000;
 
-    /// One that runs on.
+    /// Returns a clock whose cluster time is known.
     fn clock() -> (Arc<Fake>, ClusterClock) {
         let (fake, clock) = started();
         clock.follow(T);
         (fake, clock)
     }
 
-    /// That of a process that has just started.
+    /// Returns the clock of a newly started process.
     fn started() -> (Arc<Fake>, ClusterClock) {
         let fake = Arc::new(Fake::default());
         fake.wall.store(T, Ordering::Relaxed);
@@ -303,8 +308,8 @@ mod tests {
         (fake, clock)
     }
 
-    /// Lets `ms` pass, in which three wall clocks are `ahead_ms` ahead of true time, which is `T` when
-    /// none has passed.
+    /// Advances time by `ms`, with three wall clocks `ahead_ms` ahead of true time, which starts at
+    /// `T`.
     fn pass(fake: &Fake, clock: &ClusterClock, ms: u64, ahead_ms: i64) {
         for step in 0..ms.div_ceil(500) {
             let passed = 500.min(ms - step * 500);
@@ -318,7 +323,7 @@ mod tests {
         let (fake, clock) = clock();
         clock.observe(&[T + DAY, T, T], 3);
         assert_eq!(clock.now_ms(), T);
-        // The active node's own clock is the wrong one, and one voter is away.
+        // The active node's own clock is wrong, and one voter is down.
         fake.wall.store(T + DAY, Ordering::Relaxed);
         clock.observe(&[T + DAY, T], 3);
         assert_eq!(clock.now_ms(), T);
@@ -329,7 +334,7 @@ mod tests {
     fn a_majority_far_ahead_is_followed_once_it_lasts() {
         const HOUR: i64 = 3_600_000;
         let (fake, clock) = clock();
-        // Wrong for two seconds, and for nearly as long as it takes: nothing ends early.
+        // Wrong for two seconds, then for just under the threshold: no jump.
         for wrong_ms in [2_000, STEP_AFTER_MS - 1_000] {
             pass(&fake, &clock, wrong_ms, HOUR);
             pass(&fake, &clock, 1_000, 0);
@@ -363,7 +368,7 @@ mod tests {
             fake.boot.store(7, Ordering::Relaxed);
             clock.observe(&[wall; 3], 3);
             assert_eq!(clock.now_ms(), T + 7, "another node may lead");
-            assert_eq!(clock.ahead_ms(), 0, "time off is no wrong clock");
+            assert_eq!(clock.ahead_ms(), 0, "downtime must not count as a clock offset");
             clock.lead(ahead);
             assert_eq!(clock.now_ms(), T + 7, "no majority is known yet");
             assert!(!clock.is_known());
@@ -372,7 +377,7 @@ mod tests {
             assert!(clock.is_known());
             assert_eq!(clock.far_ahead_ms(), ahead);
         }
-        // One that has heard of a leader since it started knows better.
+        // A node that has seen a leader since it started keeps that leader's time.
         let (_, clock) = started();
         clock.follow(T + 5);
         clock.lead(0);
@@ -380,31 +385,32 @@ mod tests {
         assert_eq!(clock.now_ms(), T + 5);
     }
 
-    /// In minutes: how far cluster time was ahead of the clocks, by how much they were set forward while no
-    /// node ran, how long none did, and how much of that is counted.
+    /// Each case lists, in minutes: cluster time's offset from the wall clocks, the forward
+    /// adjustment during the outage, the outage's length, and the expected advance of cluster time.
     #[test]
     fn clocks_that_are_set_while_no_node_runs() {
         const MINUTE: i64 = 60_000;
         let cases = [
-            // Nobody set them. They may be wrong: cluster time is so, too.
+            // No adjustment. If the clocks are wrong, cluster time is equally wrong.
             (0, 0, 10, 10),
             (0, 0, 120, 120),
-            // Both were behind true time. To set the clocks right looks like time off: see 70 and 180 minutes.
+            // Both were behind true time. The correction looks like downtime, hence 70 and 180.
             (0, 60, 10, 70),
             (0, 60, 120, 180),
-            // Both were ahead of it. To set them right hides time off, but never more than there was.
+            // Both were ahead. The correction hides downtime, but never more than there was.
             (0, -60, 10, 0),
             (0, -60, 120, 60),
-            // Cluster time was known to be ahead, and the clocks were set right.
+            // Cluster time was known to be ahead, and the clocks were corrected.
             (60, 60, 10, 10),
             (60, 60, 120, 120),
-            // They were not. The second looks as if they had been, after an hour: nothing ends early.
+            // No correction. After an hour the second case looks like one, so nothing expires
+            // early.
             (60, 0, 10, 10),
             (60, 0, 120, 60),
-            // They had just jumped ahead, and cluster time hadn't followed yet.
+            // The clocks had just jumped ahead, and cluster time had not followed yet.
             (-60, 0, 10, 10),
             (-60, 0, 120, 120),
-            // What is missing here is a difference that lasts: it is followed soon.
+            // The missing time is a persistent difference, so cluster time soon jumps.
             (-60, -60, 10, 0),
             (-60, -60, 120, 60),
         ];
@@ -441,8 +447,8 @@ mod tests {
     }
 
     proptest! {
-        /// Never backwards, and never still: whatever the wall clocks say, a stretch of cluster time takes
-        /// about as long by a good clock, unless a majority was far ahead for long.
+        /// Cluster time never stops or moves backwards. Whatever the wall clocks report, it tracks
+        /// real elapsed time, unless a majority stays far ahead.
         #[test]
         fn a_life_lasts_about_as_long_by_any_good_clock(
             steps in prop::collection::vec((0u64..3_000, prop::collection::vec(0u64..2 * DAY, 0..5)), 1..40),

@@ -1,8 +1,8 @@
-//! Conversions between openraft's types and the messages of `tenure.internal.v1`, used on
-//! disk and on the wire alike. Pure; never reads a file or a socket.
+//! Conversions between openraft's types and the `tenure.internal.v1` messages used on disk and on
+//! the wire. No I/O.
 //!
-//! What arrives here may come from a damaged disk or a newer peer, so every decoding is
-//! checked and answers with a [`CodecError`].
+//! Input may come from a damaged disk or a newer peer, so all decoding is validated and fails with
+//! a [`CodecError`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,18 +22,18 @@ use crate::{
     },
 };
 
-/// Why bytes could not be understood.
+/// A decoding error.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
 pub enum CodecError {
-    /// Not a message of this kind.
-    #[error("undecodable {what}: {reason}")]
+    /// The bytes are not a valid message of the expected type.
+    #[error("failed to decode {what}: {reason}")]
     Undecodable {
         /// What was decoded.
         what: &'static str,
-        /// What prost says; it names fields, never values.
+        /// The prost error. It names fields, never values.
         reason: String,
     },
-    /// A part that must be there is not.
+    /// A required part is missing.
     #[error("{what} is missing")]
     Missing {
         /// The missing part.
@@ -58,7 +58,7 @@ pub enum CodecError {
         /// The version that it requires.
         found: u32,
     },
-    /// A membership that can't be: an empty voter set, or a voter that nobody knows.
+    /// The membership has an empty voter set, or a voter without a node record.
     #[error("invalid membership: {0}")]
     InvalidMembership(String),
 }
@@ -69,7 +69,7 @@ impl From<CodecError> for io::Error {
     }
 }
 
-/// Refuses a format that this build doesn't know; 0 is a missing version.
+/// Rejects a format newer than this build supports. 0 means that the version is missing.
 pub fn check_format(what: &'static str, found: u32) -> Result<(), CodecError> {
     match found {
         0 => Err(CodecError::Missing { what }),
@@ -100,7 +100,7 @@ pub fn decode<M: Message + Default>(
 
 // ------------------------------------------------------------------- identifiers
 
-/// A log id as a message.
+/// Converts a log ID to its message.
 pub fn log_id_to_proto(id: &LogId) -> internal::LogId {
     internal::LogId {
         term: id.committed_leader_id().term,
@@ -108,12 +108,12 @@ pub fn log_id_to_proto(id: &LogId) -> internal::LogId {
     }
 }
 
-/// A log id from its message.
+/// Converts a message to a log ID.
 pub fn log_id_from_proto(id: &internal::LogId) -> LogId {
     LogId::new(id.term.into(), id.index)
 }
 
-/// A vote as a message.
+/// Converts a vote to its message.
 pub fn vote_to_proto(vote: &Vote) -> internal::Vote {
     internal::Vote {
         term: vote.leader_id.term,
@@ -122,7 +122,7 @@ pub fn vote_to_proto(vote: &Vote) -> internal::Vote {
     }
 }
 
-/// A vote from its message.
+/// Converts a message to a vote.
 pub fn vote_from_proto(vote: &internal::Vote) -> Vote {
     if vote.committed {
         Vote::new_committed(vote.term, vote.node_id)
@@ -133,7 +133,7 @@ pub fn vote_from_proto(vote: &internal::Vote) -> Vote {
 
 // -------------------------------------------------------------------- membership
 
-/// A member as a message.
+/// Converts a member to its message.
 pub fn member_to_proto(member: &Member) -> internal::Node {
     internal::Node {
         name: member.name.clone(),
@@ -143,7 +143,7 @@ pub fn member_to_proto(member: &Member) -> internal::Node {
     }
 }
 
-/// A member from its message.
+/// Converts a message to a member.
 pub fn member_from_proto(node: &internal::Node) -> Member {
     Member {
         name: node.name.clone(),
@@ -153,7 +153,7 @@ pub fn member_from_proto(node: &internal::Node) -> Member {
     }
 }
 
-/// A membership as a message. Equal memberships give equal bytes: the map is ordered.
+/// Converts a membership to its message. The map is ordered, so the encoding is deterministic.
 pub fn membership_to_proto(membership: &Membership) -> internal::Membership {
     internal::Membership {
         configs: membership
@@ -170,8 +170,8 @@ pub fn membership_to_proto(membership: &Membership) -> internal::Membership {
     }
 }
 
-/// A membership from its message. No voter set at all is the membership of a node that has
-/// none yet; an empty voter set or a voter without its node is refused.
+/// Converts a message to a membership. Zero voter sets are valid, for an uninitialized node. An
+/// empty voter set or a voter without a node record is rejected.
 pub fn membership_from_proto(membership: &internal::Membership) -> Result<Membership, CodecError> {
     let configs = membership
         .configs
@@ -192,7 +192,7 @@ pub fn membership_from_proto(membership: &internal::Membership) -> Result<Member
     Membership::new(configs, nodes).map_err(|e| CodecError::InvalidMembership(e.to_string()))
 }
 
-/// A membership and the log id that set it, as a message.
+/// Converts a membership and the log ID that set it to a message.
 pub fn stored_membership_to_proto(stored: &StoredMembership) -> internal::StoredMembership {
     internal::StoredMembership {
         log_id: stored.log_id().as_ref().map(log_id_to_proto),
@@ -200,7 +200,7 @@ pub fn stored_membership_to_proto(stored: &StoredMembership) -> internal::Stored
     }
 }
 
-/// A membership and the log id that set it, from its message.
+/// Converts a message to a membership and the log ID that set it.
 pub fn stored_membership_from_proto(
     stored: &internal::StoredMembership,
 ) -> Result<StoredMembership, CodecError> {
@@ -216,7 +216,7 @@ pub fn stored_membership_from_proto(
 
 // ----------------------------------------------------------------------- entries
 
-/// An entry as a message. The command's bytes are shared, not copied.
+/// Converts an entry to its message, without copying the command's bytes.
 pub fn entry_to_proto(entry: &Entry) -> internal::LogEntry {
     use internal::log_entry::Payload;
     internal::LogEntry {
@@ -232,7 +232,7 @@ pub fn entry_to_proto(entry: &Entry) -> internal::LogEntry {
     }
 }
 
-/// An entry from its message. The command stays encoded: apply decodes it.
+/// Converts a message to an entry. The command stays encoded until it is applied.
 pub fn entry_from_proto(entry: internal::LogEntry) -> Result<Entry, CodecError> {
     use internal::log_entry::Payload;
     check_format("log entry", entry.format)?;
@@ -257,19 +257,19 @@ pub fn entry_from_proto(entry: internal::LogEntry) -> Result<Entry, CodecError> 
     })
 }
 
-/// An entry as bytes.
+/// Encodes an entry.
 pub fn encode_entry(entry: &Entry) -> Vec<u8> {
     entry_to_proto(entry).encode_to_vec()
 }
 
-/// An entry from bytes; its command is a slice of `bytes`, not a copy.
+/// Decodes an entry. Its command is a slice of `bytes`, not a copy.
 pub fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
     entry_from_proto(decode("log entry", bytes)?)
 }
 
 // --------------------------------------------------------------------- snapshots
 
-/// What a snapshot covers, from the header of its stream.
+/// Returns the snapshot metadata from a snapshot stream's header.
 pub fn snapshot_meta_from_proto(
     header: &internal::SnapshotHeader,
 ) -> Result<SnapshotMeta, CodecError> {

@@ -1,11 +1,11 @@
-//! Who this node is: its TLS key, and the identity that the cluster gave it. Both live in
-//! the data folder and never leave the node.
+//! The node's TLS key and its cluster-assigned identity. Both are stored in the data directory and
+//! never leave the node.
 //!
-//! **What is trusted is the key**, not the certificate: a self-signed certificate only
-//! carries the key through TLS. Its validity period means nothing to the peer port; a key
-//! is trusted for as long as the membership holds it, and no longer.
+//! **Peers trust the key**, not the certificate. The self-signed certificate only carries the key
+//! through TLS, and the peer port ignores its validity period. A key is trusted exactly as long as
+//! it is in the membership.
 //!
-//! Must never show the private key: not in `Debug`, not in an error, not in a log.
+//! The private key must never appear in `Debug` output, errors or logs.
 
 use std::{
     fmt,
@@ -37,30 +37,30 @@ use crate::{
 const KEY_FILE: &str = "identity.key";
 const CERTIFICATE_FILE: &str = "identity.crt";
 const IDENTITY_FILE: &str = "node";
-/// Name in the certificates that nodes make for themselves. Nobody checks it.
+/// Name in the self-signed certificates. It is never verified.
 const CERTIFICATE_NAME: &str = "tenure-peer";
 
-/// Why the identity of this node can't be used.
+/// An error from loading or storing the node's key or identity.
 #[derive(Debug, Error)]
 pub enum IdentityError {
-    /// The disk failed.
+    /// A file operation failed.
     #[error("{path}: {source}", path = path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file holds something else than it should.
+    /// A file has invalid content.
     #[error("{path} is damaged: {reason}", path = path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it; never its content.
+        /// The problem. Never includes the file's content.
         reason: String,
     },
-    /// The certificate and key that the operator configured don't work.
-    #[error("the configured peer certificate or key can't be used: {0}")]
+    /// The configured certificate or key is invalid.
+    #[error("invalid peer certificate or key in the configuration: {0}")]
     Configured(String),
     /// The cluster version was raised beyond what this build supports.
     #[error(
@@ -74,8 +74,8 @@ pub enum IdentityError {
         /// Its format.
         found: u32,
     },
-    /// A key could not be made.
-    #[error("making the node's key failed: {0}")]
+    /// Key generation failed.
+    #[error("failed to generate the node key: {0}")]
     Generate(String),
 }
 
@@ -95,7 +95,7 @@ impl IdentityError {
     }
 }
 
-/// The key pair by which the other nodes know this one, with its certificate.
+/// The key pair and certificate that identify this node to its peers.
 pub struct NodeKey {
     certified: Arc<CertifiedKey>,
     public_key: Bytes,
@@ -108,8 +108,8 @@ impl fmt::Debug for NodeKey {
 }
 
 impl NodeKey {
-    /// The operator's certificate and key if `options` hold them; else the pair in
-    /// `data_dir`, which is made when there is none yet (ECDSA P-256, self-signed).
+    /// Returns the certificate and key from `options` if configured. Otherwise loads the pair in
+    /// `data_dir`, generating it if needed (ECDSA P-256, self-signed).
     pub fn open(data_dir: &Path, options: &PeerTlsOptions) -> Result<Self, IdentityError> {
         match &options.certificate {
             Some(configured) => Self::from_pem(&configured.certificate_pem, &configured.key_pem)
@@ -118,7 +118,7 @@ impl NodeKey {
         }
     }
 
-    /// Loads the pair in `data_dir`, or makes it.
+    /// Loads the pair in `data_dir`, or generates it.
     pub fn load_or_create(data_dir: &Path) -> Result<Self, IdentityError> {
         files::create_private_dir(data_dir).map_err(|e| IdentityError::io(data_dir, e))?;
         let key_path = data_dir.join(KEY_FILE);
@@ -134,21 +134,21 @@ impl NodeKey {
         };
         let certificate_pem = match read_optional(&certificate_path)? {
             Some(pem) => pem,
-            // A crash between the two files, or an operator who deleted it: the key is
-            // what counts, a certificate for it can be made at any time.
+            // The certificate was deleted, or the node crashed between writing the two files. Only
+            // the key matters, so generate a new certificate for it.
             None => {
                 let pem = self_signed(&key_path, &key_pem)?.into_bytes();
                 write_atomically(data_dir, CERTIFICATE_FILE, &pem)?;
                 pem
             }
         };
-        // Told apart, so that the operator learns which file to restore.
+        // Check the key separately, so that the error names the file to restore.
         parse_key(key_pem.as_bytes()).map_err(|e| IdentityError::damaged(&key_path, e))?;
         Self::from_pem(&certificate_pem, key_pem.as_bytes())
             .map_err(|e| IdentityError::damaged(&certificate_path, e))
     }
 
-    /// From a certificate chain and its key, both PEM.
+    /// Parses a PEM certificate chain and its PEM key.
     fn from_pem(certificate_pem: &[u8], key_pem: &[u8]) -> Result<Self, String> {
         let chain = CertificateDer::pem_slice_iter(certificate_pem)
             .collect::<Result<Vec<_>, _>>()
@@ -156,23 +156,23 @@ impl NodeKey {
         let Some(leaf) = chain.first() else {
             return Err("no certificate found".into());
         };
-        let public_key = tls::public_key_of(leaf).map_err(|e| format!("the certificate: {e}"))?;
+        let public_key = tls::public_key_of(leaf).map_err(|e| format!("invalid certificate: {e}"))?;
         let certified = CertifiedKey::new(chain, parse_key(key_pem)?);
         certified
             .keys_match()
-            .map_err(|_| "the certificate belongs to another key".to_owned())?;
+            .map_err(|_| "the certificate does not match the private key".to_owned())?;
         Ok(Self {
             certified: Arc::new(certified),
             public_key,
         })
     }
 
-    /// The DER SubjectPublicKeyInfo that the membership holds for this node.
+    /// Returns the DER SubjectPublicKeyInfo that the membership stores for this node.
     pub fn public_key(&self) -> Bytes {
         self.public_key.clone()
     }
 
-    /// SHA-256 of the public key in hex: what an operator compares.
+    /// Returns the hex SHA-256 of the public key, for operators to compare.
     pub fn fingerprint(&self) -> String {
         tls::fingerprint_hex(&self.public_key)
     }
@@ -182,20 +182,20 @@ impl NodeKey {
     }
 }
 
-/// Who this node is in its cluster. The cluster allocates the id through its log, and no id
-/// is given twice: a data folder that lost this file is a new node.
+/// A node's identity in its cluster. IDs are allocated through the log and never reused, so a data
+/// directory that loses this file becomes a new node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeIdentity {
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster_id: [u8; 16],
-    /// The node's id in it.
+    /// The node's ID in that cluster.
     pub node_id: NodeId,
     /// The node's stable name.
     pub name: String,
 }
 
 impl NodeIdentity {
-    /// The identity in `data_dir`, if the node has one.
+    /// Loads the identity from `data_dir`, if there is one.
     pub fn load(data_dir: &Path) -> Result<Option<Self>, IdentityError> {
         let path = data_dir.join(IDENTITY_FILE);
         let Some(bytes) = read_optional(&path)? else {
@@ -212,11 +212,11 @@ impl NodeIdentity {
         if identity.format == 0 || identity.node_id == 0 || identity.name.is_empty() {
             return Err(IdentityError::damaged(
                 &path,
-                "format, id or name is missing",
+                "the format, node ID or name is missing",
             ));
         }
         let cluster_id = <[u8; 16]>::try_from(identity.cluster_id.as_ref())
-            .map_err(|_| IdentityError::damaged(&path, "the cluster id has not 16 bytes"))?;
+            .map_err(|_| IdentityError::damaged(&path, "the cluster ID is not 16 bytes long"))?;
         Ok(Some(Self {
             cluster_id,
             node_id: identity.node_id,
@@ -262,8 +262,8 @@ fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, IdentityError> {
     }
 }
 
-/// Reads a file that only its owner may read. Wider rights are taken away: volume managers
-/// add group rights to files that were written with 0600.
+/// Reads a private file and resets broader permissions to 0600. Volume managers often add group
+/// permissions to such files.
 fn read_private(path: &Path) -> Result<Option<Zeroizing<String>>, IdentityError> {
     let Some(bytes) = read_optional(path)?.map(Zeroizing::new) else {
         return Ok(None);
@@ -273,7 +273,7 @@ fn read_private(path: &Path) -> Result<Option<Zeroizing<String>>, IdentityError>
         .permissions()
         .mode();
     if mode & 0o077 != 0 {
-        tracing::warn!(path = %path.display(), "the key was readable by others: closing it");
+        tracing::warn!(path = %path.display(), "key file was accessible to other users; resetting its mode to 0600");
         fs::set_permissions(path, fs::Permissions::from_mode(0o600))
             .map_err(|e| IdentityError::io(path, e))?;
     }
@@ -282,8 +282,8 @@ fn read_private(path: &Path) -> Result<Option<Zeroizing<String>>, IdentityError>
     Ok(Some(Zeroizing::new(text.to_owned())))
 }
 
-/// Replaces `dir/name` durably: written aside with mode 0600 and synced, renamed, and the
-/// folder synced.
+/// Atomically and durably replaces `dir/name`: writes and syncs a temporary file with mode 0600,
+/// renames it, and syncs the directory.
 fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> Result<(), IdentityError> {
     let path = dir.join(name);
     let aside = dir.join(format!(".{name}.new"));
@@ -323,12 +323,12 @@ fn self_signed(key_path: &Path, key_pem: &str) -> Result<String, IdentityError> 
 
 fn parse_key(pem: &[u8]) -> Result<Arc<dyn rustls::sign::SigningKey>, String> {
     let der = PrivateKeyDer::from_pem_slice(pem)
-        .map_err(|_| "no private key found in PEM form".to_owned())?;
+        .map_err(|_| "no PEM private key found".to_owned())?;
     let provider: CryptoProvider = aws_lc_rs::default_provider();
     provider
         .key_provider
         .load_private_key(der)
-        .map_err(|_| "not a private key of a kind that TLS knows".to_owned())
+        .map_err(|_| "unsupported private key type".to_owned())
 }
 
 #[cfg(test)]
@@ -379,7 +379,7 @@ mod tests {
             let body = pem.lines().nth(1).unwrap();
             assert!(!error.to_string().contains(body));
         }
-        // The key is never replaced by a new one behind the operator's back.
+        // A damaged key is never silently replaced.
         assert_eq!(fs::read_to_string(&path).unwrap(), "");
     }
 
@@ -395,7 +395,7 @@ mod tests {
         )
         .unwrap();
         let error = NodeKey::load_or_create(a.path()).unwrap_err();
-        assert!(error.to_string().contains("another key"), "{error}");
+        assert!(error.to_string().contains("does not match the private key"), "{error}");
     }
 
     #[test]

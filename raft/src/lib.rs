@@ -1,10 +1,9 @@
-//! The replicated store: openraft over RocksDB, transactions with optimistic conflict
-//! detection, snapshots as streamed checkpoints, and the peer transport (mutual TLS pinned
-//! to the membership).
+//! The replicated store: openraft over RocksDB, transactions with optimistic conflict detection,
+//! snapshots as streamed checkpoints, and the peer transport (mutual TLS pinned to the membership).
 //!
-//! **Invariant:** this crate replicates opaque bytes. It knows no token, no lease, no key
-//! and no policy, and it works on a sealed node; nothing above it touches RocksDB or
-//! openraft.
+//! **Invariant:** this crate replicates opaque bytes. It knows nothing about tokens, leases,
+//! barrier keys or policies, so it works on a sealed node. No other crate uses RocksDB or openraft
+//! directly.
 
 pub mod backup;
 pub mod batch;

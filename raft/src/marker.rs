@@ -1,14 +1,12 @@
-//! The durable marker: a small file beside the log that says how long the log was, and for
-//! whom this node last voted, when both were last fsynced.
+//! The marker: a small file next to the log that records the last fsynced log ID and vote.
 //!
-//! RocksDB cuts a damaged write-ahead log silently at the first record that it can't read.
-//! A voter that lost entries it had acknowledged, or a vote that it had given, breaks the
-//! cluster's promises. So the marker is written after each fsync of the log and before
-//! anybody is told; at open the log is compared with it, and a log that is behind is
-//! refused. **Invariant:** the marker never claims more than the log holds.
+//! RocksDB silently truncates a damaged write-ahead log at the first unreadable record. A voter
+//! that loses acknowledged entries or a granted vote breaks Raft's safety. The marker is therefore
+//! written after each log fsync and before any acknowledgement. On open, a log that is behind the
+//! marker is rejected. **Invariant:** the marker is never ahead of the log.
 //!
-//! The file has two slots, written in turn and each in a sector of its own: a torn write
-//! leaves the other slot, which is older but true.
+//! The file has two slots in separate sectors, written alternately. A torn write leaves the other
+//! slot, which is older but still valid.
 
 use std::{
     fs::{File, OpenOptions},
@@ -22,7 +20,7 @@ use crate::{
     types::{LogId, Vote},
 };
 
-/// Bytes from one slot to the other: no sector or page is shared.
+/// Distance between the slots, so that they share no sector or page.
 const SLOT_STRIDE_BYTES: u64 = 4096;
 const SLOT_BYTES: usize = 64;
 const MAGIC: [u8; 4] = *b"TNMK";
@@ -31,12 +29,12 @@ const HAS_LAST: u8 = 1;
 const HAS_VOTE: u8 = 2;
 const VOTE_COMMITTED: u8 = 4;
 
-/// What the marker says.
+/// The marker's content.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
-    /// Last entry (or the purge point beyond it) that was fsynced.
+    /// The last fsynced entry, or the purge point if that is later.
     pub last: Option<LogId>,
-    /// The vote that was fsynced.
+    /// The last fsynced vote.
     pub vote: Option<Vote>,
 }
 
@@ -48,10 +46,9 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// Creates the file, preallocated and durable, saying "nothing yet".
+    /// Creates a preallocated, durable marker file with an empty mark.
     pub fn create(path: &Path) -> io::Result<Self> {
-        // A crash in the middle of this leaves a file without a valid slot under the staged
-        // name only.
+        // Write to a temporary name, so that a crash cannot leave a marker without a valid slot.
         let staged = path.with_extension("new");
         files::remove_file_if_there(&staged)?;
         let file = files::create_private_file(&staged)?;
@@ -67,8 +64,8 @@ impl Marker {
         })
     }
 
-    /// Opens the file and takes the newer of its valid slots. None valid is an error: no
-    /// crash of ours leaves that.
+    /// Opens the file and reads the newer valid slot. Fails if neither is valid, which a crash
+    /// alone cannot cause.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
         let mut newest: Option<(u64, Mark)> = None;
@@ -84,7 +81,7 @@ impl Marker {
         let Some((sequence, mark)) = newest else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "the marker of the log is damaged in both places",
+                "both slots are corrupt",
             ));
         };
         Ok(Self {
@@ -94,12 +91,12 @@ impl Marker {
         })
     }
 
-    /// What it says.
+    /// Returns the current mark.
     pub fn mark(&self) -> Mark {
         self.mark
     }
 
-    /// Says something else; durable when it returns. Saying the same costs nothing.
+    /// Durably stores `mark`. Does nothing if it is unchanged.
     pub fn set(&mut self, mark: Mark) -> io::Result<()> {
         if mark == self.mark {
             return Ok(());
@@ -108,8 +105,7 @@ impl Marker {
         self.file
             .write_all_at(&encode(sequence, &mark), (sequence % 2) * SLOT_STRIDE_BYTES)?;
         fail::fail_point!("marker::before_sync");
-        // The file was preallocated: its size and blocks don't change, so the data alone
-        // has to reach the disk.
+        // The file is preallocated, so its metadata does not change and `sync_data` is enough.
         self.file.sync_data()?;
         self.sequence = sequence;
         self.mark = mark;
@@ -144,8 +140,8 @@ fn encode(sequence: u64, mark: &Mark) -> [u8; SLOT_BYTES] {
     bytes
 }
 
-/// The content of a slot; none if it was never written or is torn. A whole slot of a newer
-/// format is an error, not a torn one.
+/// Decodes a slot. Returns `None` if it is unwritten or torn, and an error if it is intact but has
+/// a newer format.
 fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
     let number = |at: usize| {
         let mut part = [0; 8];
@@ -161,7 +157,8 @@ fn decode(bytes: &[u8; SLOT_BYTES]) -> io::Result<Option<(u64, Mark)>> {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "the marker of the log has format {format}, this build reads {MARKER_FORMAT}: upgrade this node"
+                "the log marker has format {format}, this build reads {MARKER_FORMAT}: \
+                 upgrade this node"
             ),
         ));
     }
@@ -195,7 +192,7 @@ mod tests {
             marker.set(mark(index)).unwrap();
             assert_eq!(Marker::open(&path).unwrap().mark(), mark(index));
         }
-        // Lowered, as before a truncation.
+        // The mark can move backwards, as it does before a truncation.
         marker.set(Mark::default()).unwrap();
         assert_eq!(Marker::open(&path).unwrap().mark(), Mark::default());
         assert_eq!(
@@ -225,7 +222,7 @@ mod tests {
             marker.file.write_all_at(&whole, newer_slot).unwrap();
         }
         assert_eq!(Marker::open(&path).unwrap().mark(), mark(11));
-        // The next write goes over the older slot, never over the newest.
+        // The next write overwrites the older slot, never the newer.
         let mut reopened = Marker::open(&path).unwrap();
         reopened.set(mark(12)).unwrap();
         assert_ne!((reopened.sequence % 2) * SLOT_STRIDE_BYTES, newer_slot);

@@ -1,17 +1,15 @@
-//! Every openraft option that we rely on, with its value and its reason. (RocksDB's are in
-//! `rocks.rs`.) Library defaults aren't decisions: what is not named here doesn't matter
-//! to us.
+//! Every openraft option that Tenure relies on, with its reason. Options not set here do not matter
+//! to Tenure. RocksDB's options are in `rocks.rs`.
 
 use std::{sync::Arc, time::Duration};
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy, raft::linearizable_read::LinearizerOption};
 
-/// Log bytes after which a snapshot is taken, unless a node is told otherwise: a restart replays
-/// at most about so much (a second's work), and a log of small records isn't checkpointed all
-/// the time.
+/// Default log growth, in bytes, that triggers a snapshot. A restart replays at most about this
+/// much (roughly one second of work), and small records do not cause constant checkpoints.
 pub const SNAPSHOT_LOG_BYTES: u64 = 64 << 20;
-/// Log entries kept behind a snapshot, unless a node is told otherwise (as in Vault): a node that
-/// was away for a moment catches up by the log, and needs no snapshot.
+/// Default number of log entries retained behind a snapshot, as in Vault. A node that was briefly
+/// down can then catch up from the log.
 pub const ENTRIES_KEPT: u64 = 10_000;
 
 /// Raft's timing. All nodes of a cluster should agree on it.
@@ -19,9 +17,9 @@ pub const ENTRIES_KEPT: u64 = 10_000;
 pub struct Timing {
     /// Milliseconds between heartbeats.
     pub heartbeat_ms: u64,
-    /// Shortest election timeout, milliseconds.
+    /// Minimum election timeout in milliseconds.
     pub election_min_ms: u64,
-    /// Longest election timeout, milliseconds: also the leader lease that voters promise.
+    /// Maximum election timeout in milliseconds. This is also the leader lease that voters promise.
     pub election_max_ms: u64,
 }
 
@@ -83,11 +81,11 @@ impl Timing {
     }
 }
 
-/// The configuration of openraft. `entries_kept` stay in the log behind a snapshot: a follower
-/// that was away for a moment catches up from them.
+/// Returns the openraft configuration. `entries_kept` entries are retained behind a snapshot, so
+/// that a follower that was briefly down can catch up from the log.
 ///
 /// # Errors
-/// The timing is impossible (heartbeat not well below the election timeout…).
+/// Fails if the timing is invalid, such as a heartbeat too close to the election timeout.
 pub fn raft_config(
     timing: Timing,
     entries_kept: u64,
@@ -97,13 +95,13 @@ pub fn raft_config(
         // openraft uses this both as the interval and as the timeout of heartbeats. Set it for the
         // timeout; `Node` triggers heartbeats every `heartbeat_ms` itself.
         heartbeat_interval: timing.heartbeat_timeout_ms(),
-        // A replication round proves what a heartbeat proves: under load, send fewer.
+        // Replication also acts as a heartbeat, so fewer are needed under load.
         heartbeat_min_interval: Some(timing.heartbeat_ms),
         election_timeout_min: timing.election_min_ms,
         election_timeout_max: timing.election_max_ms,
-        // A node that can't win must not raise the term and disturb a healthy leader.
+        // A node that cannot win must not raise the term and disrupt a healthy leader.
         enable_pre_vote: Some(true),
-        // Sealed nodes don't stand: `Node` switches this on when the node is unsealed.
+        // Sealed nodes do not stand for election. `Node` enables this on unseal.
         enable_elect: false,
         enable_tick: true,
         enable_heartbeat: true,
@@ -115,17 +113,17 @@ pub fn raft_config(
         replication_lag_threshold: 50_000,
         max_payload_entries: 512,
         max_append_entries: Some(1024),
-        // Whoever removes a leader hands over first; a removed leader must not pick any
-        // voter by itself (it could be sealed).
+        // Leadership is transferred before a leader is removed. openraft must not pick the
+        // successor, because it could pick a sealed voter.
         removed_leader_step_down: StepDownPolicy::Never,
-        // A restarted leader stands again. It may have sent entries that its own disk never
-        // got; leading on in the same term it would put others at the same places.
+        // A restarted leader must win a new election. It may have sent entries that never reached
+        // its own disk, and in the same term it would write different entries at those indexes.
         enable_leader_restore: Some(false),
-        // A log that went back has lost acknowledged entries: see `peers::progress`.
+        // A log that shrank has lost acknowledged entries; see `peers::progress`.
         allow_log_reversion: Some(false),
-        // A snapshot of gigabytes takes minutes; the transport has its own idle deadline.
+        // A multi-gigabyte snapshot takes minutes. The transport has its own idle timeout.
         install_snapshot_timeout: 3_600_000,
-        // Reach a node soon after it is back.
+        // Reconnect quickly when a node comes back.
         backoff: "50ms 100ms ..500ms".to_owned(),
         reset_backoff_on_transfer_leader: Some(true),
         ..Config::default()
@@ -133,13 +131,13 @@ pub fn raft_config(
     Ok(Arc::new(config.validate()?))
 }
 
-/// A read under the leader lease: heartbeats are sent if the last acknowledgement is too
-/// old, and the read waits for them.
+/// Returns the option for a lease read. If the last quorum acknowledgement is too old, the read
+/// sends heartbeats and waits for them.
 pub fn lease_read(lease: Duration, wait: Duration) -> LinearizerOption {
     LinearizerOption::new(Some(lease), true).with_wait_timeout(wait)
 }
 
-/// A read confirmed by a quorum that was asked after the read began.
+/// Returns the option for a read confirmed by a quorum round that starts after the read.
 pub fn quorum_read(wait: Duration) -> LinearizerOption {
     LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(wait)
 }

@@ -1,7 +1,8 @@
-//! Linearizable reads. The active node answers under its leader lease or after a quorum's
-//! word; the others ask the leader for a ReadIndex and wait until they have applied it.
-//! Reads that wait at the same time share one round, and a read joins only a round that
-//! begins after it: never an answer from before it was asked.
+//! Linearizable reads. The leader confirms a read with its lease or a quorum round. Other nodes
+//! request a ReadIndex from the leader and wait until they have applied it.
+//!
+//! Concurrent reads share one round. A read only joins a round that starts after it, so its
+//! confirmation is never stale.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -23,36 +24,36 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// How a read proves that it is current.
+/// How a read is confirmed to be current.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// On the leader, by its lease; elsewhere by ReadIndex. Assumes that clocks of voters
-    /// run at about the same rate (within two fifths over half a second). After all nodes were
-    /// down there is no leader for it until one is active: only then cluster time is known.
+    /// Uses the lease on the leader and ReadIndex elsewhere. Assumes that the voters' clock rates
+    /// differ by less than 40% over half a second. After a full outage, these reads fail with
+    /// `NoLeader` until a node is active, because cluster time is unknown until then.
     Lease,
-    /// By a quorum that was asked after the read began. No assumption about clocks. The time that comes
-    /// with it may be too early after all nodes were down: judge no lives by it.
+    /// Uses a quorum round that starts after the read, with no clock assumptions. After a full
+    /// outage the returned time may be too early, so do not check TTLs against it.
     Quorum,
 }
 
-/// Why a read can't be answered here and now. Reads change nothing: all may be retried.
+/// An error from a linearizable read. All of these can be retried.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// No leader is known, or it answers no more.
+    /// No leader is known, or it does not respond.
     #[error("no leader could confirm the read")]
     NoLeader,
     /// The deadline passed.
     #[error("the deadline passed before the read was confirmed")]
     Expired,
-    /// A snapshot is being installed: try again in a moment.
+    /// A snapshot is being installed; retry shortly.
     #[error("the state is being replaced by a snapshot")]
     Replacing,
-    /// The state can't be read.
-    #[error("the state can't be read: {0}")]
+    /// Reading the state failed.
+    #[error("failed to read the state: {0}")]
     State(String),
 }
 
-/// Why a state gives no view.
+/// Converts a failure to open a view into a read error.
 pub(crate) fn unreadable(error: StateError) -> ReadError {
     match error {
         StateError::View(ViewError::GenerationEnded) => ReadError::Replacing,
@@ -60,24 +61,24 @@ pub(crate) fn unreadable(error: StateError) -> ReadError {
     }
 }
 
-/// A confirmed point: reads may be served from any state that has applied `index`.
+/// A confirmed read index. Any state that has applied `index` may serve the read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadPoint {
-    /// Log index to be applied first.
+    /// The log index that must be applied first.
     pub index: u64,
-    /// Cluster time then, as far as it is known, milliseconds since the epoch.
+    /// The best known cluster time at confirmation, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 
 type Waiter = oneshot::Sender<Result<ReadPoint, ReadError>>;
 
-/// A queue of reads that share rounds of one kind.
+/// A queue of reads that share confirmation rounds.
 #[derive(Clone)]
 struct Rounds(mpsc::UnboundedSender<Waiter>);
 
 impl Rounds {
-    /// `round` confirms once for all that waited when it began. Bounded by its submitters:
-    /// each request has one waiter, and requests are limited at the edge.
+    /// Spawns a task that calls `round` once for all reads queued before the round starts. The
+    /// queue is bounded indirectly: each request has one waiter, and the listeners limit requests.
     fn start<F, Fut>(round: F) -> Self
     where
         F: Fn() -> Fut + Send + 'static,
@@ -114,7 +115,7 @@ impl Rounds {
     }
 }
 
-/// The reads of one node.
+/// Serves a node's linearizable reads.
 #[derive(Clone)]
 pub struct Reads {
     state: State,
@@ -124,7 +125,7 @@ pub struct Reads {
 }
 
 impl Reads {
-    /// Starts the rounds of a node whose raft runs.
+    /// Starts the confirmation tasks for a running Raft node.
     pub fn start(
         raft: Raft<TypeConfig, StateMachine>,
         state: State,
@@ -155,7 +156,7 @@ impl Reads {
         }
     }
 
-    /// A view that shows every write acknowledged before the call, and cluster time.
+    /// Returns cluster time and a view that includes every write acknowledged before the call.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -186,43 +187,43 @@ impl Reads {
     }
 }
 
-/// Confirms read points: on the leader itself, or by asking it.
+/// Confirms read points, locally on the leader or through a ReadIndex request.
 #[derive(Clone)]
 pub struct Confirm {
-    /// Raft of this node.
+    /// This node's Raft handle.
     pub raft: Raft<TypeConfig, StateMachine>,
-    /// Its clock.
+    /// The cluster clock.
     pub clock: Arc<ClusterClock>,
-    /// Its peers.
+    /// Connections to the other members.
     pub peers: Peers,
     /// Raft's timing.
     pub timing: Timing,
-    /// What the leader must prove.
+    /// The required consistency.
     pub consistency: Consistency,
-    /// Notices that the machine slept.
+    /// Detects system suspend.
     pub suspend: Arc<SuspendWatch>,
 }
 
-/// Notices that the machine slept. The runtime's clock doesn't count sleep, so an
-/// acknowledgement from before it looks young: leases can't be trusted until one has passed.
+/// Detects system suspend. The runtime's clock excludes suspend time, so an earlier acknowledgement
+/// would look recent. Lease reads are unsafe for one lease period afterwards.
 #[derive(Default)]
 pub struct SuspendWatch(Mutex<Option<(Duration, Instant)>>);
 
 impl SuspendWatch {
-    /// Whether the machine may have slept since an acknowledgement of at most `lease` ago.
+    /// Returns whether the machine may have been suspended within the last `lease`.
     fn slept_within(&self, lease: Duration) -> bool {
         let (total, now) = (suspended(), Instant::now());
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &mut *seen {
             Some((before, _)) if total <= *before + SUSPEND_NOISE => {}
-            // The first look knows nothing of what was before it.
+            // The first call has no baseline, so it assumes a suspend.
             other => *other = Some((total, now)),
         }
         seen.is_none_or(|(_, at)| now.duration_since(at) < lease)
     }
 }
 
-/// The two clocks are read one after the other: differences below this mean nothing.
+/// The two clocks are read one after the other, so smaller differences are noise.
 const SUSPEND_NOISE: Duration = Duration::from_millis(5);
 
 impl Confirm {
@@ -261,10 +262,10 @@ impl Confirm {
         self.timing.lease()
     }
 
-    /// Confirms that this node is the leader still.
+    /// Confirms that this node is still the leader.
     ///
     /// # Errors
-    /// It is not, or can't reach a quorum.
+    /// Fails if it is not the leader or cannot reach a quorum.
     pub async fn as_leader(&self) -> Result<ReadPoint, ReadError> {
         if self.consistency == Consistency::Lease
             && let Some(lease) = self.read_lease()

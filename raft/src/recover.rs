@@ -1,9 +1,9 @@
-//! A way back when the quorum is gone for good: a node that is stopped becomes the only member of its
-//! cluster, with all that it has. What the others acknowledged and it never got is lost; so this is for
-//! an operator to decide, never for a node.
+//! Recovery from permanent quorum loss: makes a stopped node the only member of its cluster. Writes
+//! that the others acknowledged but this node never received are lost, so only an operator may
+//! start a recovery.
 //!
-//! It appends two entries in a new term: one that skips the lost revisions, and a membership of only
-//! this node. The other members have to join again as new nodes.
+//! Recovery appends two entries in a new term: one that skips the lost revisions, and a membership
+//! with only this node. The other members must rejoin as new nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,34 +33,34 @@ use crate::{
     types::{Command, Entry, LogId, Member, Membership, NodeId, Revision, TypeConfig, Vote},
 };
 
-/// Why a node can't be made the only member.
+/// An error from quorum recovery.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// There is no node.
-    #[error("{}: no node of a cluster has its data here", .0.display())]
+    /// The directory holds no node data.
+    #[error("{}: this directory contains no node data", .0.display())]
     NoNode(PathBuf),
-    /// Files that others write can't be used by the server afterwards.
-    #[error("{}: run this as the user that owns it (uid {})", .0.display(), .1)]
+    /// The directory belongs to another user, whose server could not use the new files.
+    #[error("{}: run this command as the directory's owner (uid {})", .0.display(), .1)]
     NotOwner(PathBuf, u32),
-    /// The server runs.
-    #[error("the server of this node runs: stop it first")]
+    /// The server is running.
+    #[error("this node's server is running: stop it first")]
     Running,
-    /// It was taken out of the cluster.
-    #[error("this node is no member of its cluster: it was removed, or never got in")]
+    /// The node is not in the membership.
+    #[error("this node is not a cluster member: it was removed or never joined")]
     NotMember,
-    /// Nothing is to be done.
-    #[error("this node is the only member of its cluster already: start it")]
+    /// The node is already the only member.
+    #[error("this node is already the only member of its cluster: start it normally")]
     Alone,
-    /// The identity can't be read.
+    /// Reading the identity failed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The log can't be read, or came back shorter than it was.
+    /// The log is unreadable or has lost entries.
     #[error(transparent)]
     Log(LogError),
-    /// The state can't be read.
+    /// Reading the state failed.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The disk.
+    /// A disk operation failed.
     #[error("{0}")]
     Io(#[from] io::Error),
 }
@@ -68,7 +68,7 @@ pub enum RecoverError {
 impl From<LogError> for RecoverError {
     fn from(error: LogError) -> Self {
         match error {
-            // RocksDB tells a lock that is held by its text alone.
+            // RocksDB reports a held lock only in the error text.
             LogError::Rocks(error) if is_locked(error.as_ref()) => Self::Running,
             error => Self::Log(error),
         }
@@ -79,7 +79,7 @@ fn is_locked(text: &str) -> bool {
     text.contains("While lock file") || text.contains("lock hold by")
 }
 
-/// A node that is stopped, opened for this. While it is held its server can't start.
+/// A stopped node opened for recovery. Its server cannot start while this value exists.
 pub struct Survivor {
     data_dir: PathBuf,
     identity: NodeIdentity,
@@ -94,7 +94,7 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// Opens the data folder of a node that is stopped. Changes nothing.
+    /// Opens a stopped node's data directory without modifying it.
     ///
     /// # Errors
     /// See [`RecoverError`].
@@ -139,29 +139,29 @@ impl Survivor {
         })
     }
 
-    /// Name of this node.
+    /// Returns the node's name.
     pub fn name(&self) -> &str {
         &self.identity.name
     }
 
-    /// Index of the last entry in its log.
+    /// Returns the index of the last log entry.
     pub fn last_index(&self) -> u64 {
         self.last.index()
     }
 
-    /// Term of that entry: of two survivors, the one with the later term has more, and with the same
-    /// term the one with the higher index.
+    /// Returns the term of the last log entry. The most up-to-date survivor has the highest term,
+    /// then the highest index.
     pub fn last_term(&self) -> u64 {
         self.last.committed_leader_id().term
     }
 
-    /// Cluster time of the last write that this node has, milliseconds since the epoch; `None` if
-    /// nothing was written.
+    /// Returns the cluster time of this node's last write in milliseconds since the Unix epoch, or
+    /// `None` if there is none.
     pub fn last_write_ms(&self) -> Option<u64> {
         self.last_write_ms
     }
 
-    /// The other members, which the cluster will know no more.
+    /// Returns the other members, which recovery removes.
     pub fn others(&self) -> impl Iterator<Item = &Member> {
         let own = self.identity.node_id;
         self.members
@@ -169,13 +169,13 @@ impl Survivor {
             .filter_map(move |(id, member)| (*id != own).then_some(member))
     }
 
-    /// Makes this node the only member. Durable when it returns.
+    /// Durably makes this node the only member.
     ///
-    /// Revisions continue far above those that the lost members may have used, as after a restore.
+    /// As after a restore, revisions continue far above any that the lost members may have used.
     /// `marks` are written at the first new revision.
     ///
     /// # Errors
-    /// The disk fails; it can be tried again.
+    /// Fails on a disk error. The recovery can be retried.
     pub async fn make_alone(mut self, marks: Vec<Op>) -> Result<(), RecoverError> {
         let own = self.identity.node_id;
         let voted = self.vote.as_ref().map_or(0, |vote| vote.leader_id.term);
@@ -186,7 +186,7 @@ impl Survivor {
         let first_revision = batch::after_gap(self.revision);
         let command = wire::Command {
             format: FORMAT,
-            first_revision: first_revision.ok_or_else(|| io::Error::other("no randomness"))?,
+            first_revision: first_revision.ok_or_else(|| io::Error::other("failed to generate random bytes"))?,
             transactions: vec![batch::encode(marks)],
             time_ms: self.last_write_ms.unwrap_or(0),
             time_ahead_ms: self.time_ahead_ms,
@@ -203,13 +203,13 @@ impl Survivor {
                 payload,
             });
         let entries: Vec<Entry> = entries.collect();
-        // Nobody else gets this vote: the term is this node's own.
+        // Vote for this node, so that no other candidate gets its vote in this term.
         self.log.save_vote(&Vote::new(term, own)).await?;
         self.log
             .blocking_append(entries)
             .await
             .map_err(io::Error::other)?;
-        // Whoever was named there may speak no more.
+        // Stop trusting the members listed in this file.
         files::remove_file_if_there(&self.data_dir.join(FIRST_MEMBERS_FILE))?;
         self.log.close();
         Ok(())

@@ -1,9 +1,9 @@
-//! Finds out whether a transaction's reads still hold: optimistic concurrency control over
-//! a window of recent writes (FoundationDB's resolver, in small). In memory, on the active
-//! node only; empty after each change of leadership.
+//! Conflict detection: optimistic concurrency control over a window of recent writes, like a small
+//! version of FoundationDB's resolver. The window is in the active node's memory, and starts empty
+//! with each leadership.
 //!
-//! **Invariant:** it may refuse a transaction that would have been fine (its reads are
-//! older than the window); it never passes one whose reads were changed.
+//! **Invariant:** a transaction whose reads have changed is never accepted. One whose reads are
+//! older than the window may be rejected unnecessarily.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,23 +17,23 @@ use crate::{
     types::Revision,
 };
 
-/// Keys and ranges remembered. A transaction that read before the oldest of them conflicts.
+/// Keys and ranges in the window. A transaction that read before the oldest of them conflicts.
 pub const WINDOW_WRITES_MAX: usize = 200_000;
 
 /// Recent writes by key.
 pub struct Resolver {
-    /// Writes at or before this revision are forgotten.
+    /// Writes at or before this revision have been evicted.
     floor: Revision,
     last_write: BTreeMap<Bytes, Revision>,
     /// Range deletes, oldest first.
     ranges: VecDeque<(Revision, Bytes, Bytes)>,
-    /// Point writes in order, for forgetting.
+    /// Point writes, oldest first, for eviction.
     order: VecDeque<(Revision, Bytes)>,
     window_max: usize,
 }
 
 impl Resolver {
-    /// An empty window that starts after `applied`.
+    /// Creates an empty window that starts after `applied`.
     pub fn new(applied: Revision) -> Self {
         Self::with_window(applied, WINDOW_WRITES_MAX)
     }
@@ -48,8 +48,8 @@ impl Resolver {
         }
     }
 
-    /// The newest change of anything in `reads` after `revision`, at which it was read;
-    /// `None` when all of it still holds. A state that shows that revision shows the change.
+    /// Returns the revision of the newest change to `reads` after `revision`, or `None` if there is
+    /// no conflict. A state at the returned revision includes the change.
     pub fn changed(&self, revision: Revision, reads: &ReadSet) -> Option<Revision> {
         if reads.keys.is_empty() && reads.ranges.is_empty() {
             return None;
@@ -58,7 +58,7 @@ impl Resolver {
         let ranges = reads.ranges.iter();
         let ranges = ranges.map(|(start, end)| self.range_changed(revision, start, end));
         let cleared = self.cleared(revision, reads);
-        // What is forgotten may have changed any of it.
+        // Evicted writes may have touched any key.
         let forgotten = Some(self.floor);
         let newest = keys.chain(ranges).flatten().chain(cleared).chain(forgotten);
         newest.max().filter(|newest| *newest > revision)
@@ -77,7 +77,7 @@ impl Resolver {
         writes.filter(|at| *at > revision).max()
     }
 
-    /// The newest range delete after `revision` that touches what was read.
+    /// Returns the newest range delete after `revision` that overlaps `reads`.
     fn cleared(&self, revision: Revision, reads: &ReadSet) -> Option<Revision> {
         let mut deletes = self.ranges_after(revision);
         let touching = deletes.find(|(_, from, to)| {
@@ -97,7 +97,7 @@ impl Resolver {
             .take_while(move |(at, _, _)| *at > revision)
     }
 
-    /// Notes the writes of the transaction that got `revision`.
+    /// Records the writes of the transaction at `revision`.
     pub fn record(&mut self, revision: Revision, ops: &[Op]) {
         for op in ops {
             match op {
@@ -199,8 +199,8 @@ mod tests {
     }
 
     proptest! {
-        /// Against the whole history: whatever the window forgets, no changed read passes; and
-        /// while it has forgotten nothing, the newest change is told exactly.
+        /// Compares against the full history. No changed read is accepted, whatever was evicted.
+        /// Until something is evicted, the newest change is reported exactly.
         #[test]
         fn never_passes_a_changed_read(
             writes in prop::collection::vec((0u8..20, 0u8..20, any::<bool>()), 1..60),
@@ -227,7 +227,7 @@ mod tests {
             }
             let found = resolver.changed(at, &reads(&keys, &ranges));
             prop_assert!(found.is_none_or(|found| at < found && found <= writes.len() as u64));
-            prop_assert!(found >= newest, "{:?} found, {:?} changed it", found, newest);
+            prop_assert!(found >= newest, "found {:?}, but the newest change is {:?}", found, newest);
             if resolver.floor == 0 {
                 prop_assert_eq!(found, newest);
             }

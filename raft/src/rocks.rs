@@ -1,5 +1,4 @@
-//! The RocksDB options that we rely on, each with its value and its reason. The library's
-//! defaults aren't decisions, and nothing else in this crate sets an option.
+//! Every RocksDB option that Tenure relies on, with its reason. No other module sets options.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, FlushOptions,
@@ -7,15 +6,15 @@ use rocksdb::{
 };
 
 const MIB: usize = 1 << 20;
-/// Bytes of blocks, indexes and filters of the state kept in memory, over all generations.
+/// Size of the state's cache of blocks, indexes and filters, shared by all generations.
 pub const STATE_CACHE_BYTES: usize = 128 * MIB;
-/// Bytes of blocks of the log kept in memory: it is read behind the entry cache only.
+/// Size of the log's block cache. It is small because most reads hit the entry cache.
 const LOG_CACHE_BYTES: usize = 8 * MIB;
-/// Bytes of blocks kept while a snapshot is looked into: it is asked for a few keys.
+/// Size of the block cache for inspecting a snapshot, which reads only a few keys.
 const INSPECT_CACHE_BYTES: usize = MIB;
-/// Bytes of one memtable of the log.
+/// Size of one log memtable.
 const LOG_MEMTABLE_BYTES: usize = 32 * MIB;
-/// Bytes of one memtable of the state.
+/// Size of one state memtable.
 const STATE_MEMTABLE_BYTES: usize = 32 * MIB;
 /// A memtable is flushed once it holds this many range deletions. RocksDB needs memory and time
 /// quadratic in the number of overlapping ones, and a quiet node would not flush for weeks. Earlier
@@ -25,56 +24,54 @@ const MEMTABLE_RANGE_DELETIONS_MAX: usize = 256;
 /// a run of them is compacted. Otherwise a prefix would stay slow after many keys passed through it.
 const TOMBSTONES_MAX: usize = 2_048;
 
-/// Options of the log's database.
+/// Returns the options for the log database.
 pub fn log_options() -> Result<Options, rocksdb::Error> {
     let mut options = common()?;
-    // `append` writes to the WAL's buffer; the sync thread writes the buffer out and fsyncs
-    // it once for all appends that queued up meanwhile.
+    // `append` writes to the WAL buffer. The sync thread flushes and fsyncs it once for all queued
+    // appends.
     options.set_manual_wal_flush(true);
-    // A power cut may leave the unsynced tail in any shape, holes included: recovery keeps
-    // the part before the first hole. That a *synced* record was not lost with it is what
-    // the marker proves, at open.
+    // A power failure can corrupt the unsynced tail or leave holes in it. Recovery keeps everything
+    // before the first hole, and the marker then verifies that no *synced* record was lost.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_write_buffer_size(LOG_MEMTABLE_BYTES);
-    // Room for a burst while older memtables are written out.
+    // Absorb a burst while older memtables are flushed.
     options.set_max_write_buffer_number(4);
     // A purge drops whole files, but RocksDB skips level 0 when it does. Compact early, so that
     // purged entries do not accumulate there.
     options.set_level_zero_file_num_compaction_trigger(4);
-    // Never hold up an append because compaction is behind: level 0 is read only by a peer
-    // that lags far behind.
+    // Do not stall appends when compaction is behind. Only a lagging peer reads level 0.
     options.set_level_zero_slowdown_writes_trigger(64);
     options.set_level_zero_stop_writes_trigger(128);
     // The log's space is reclaimed by dropping files below the purge point.
     options.set_target_file_size_base(LOG_MEMTABLE_BYTES as u64);
     let mut table = table(&Cache::new_lru_cache(LOG_CACHE_BYTES));
-    // Entries are read in order, never looked up by a key that may be absent: no filter.
+    // No bloom filter: entries are read in order, and lookups rarely miss.
     table.set_block_size(32 << 10);
     options.set_block_based_table_factory(&table);
     Ok(options)
 }
 
-/// Options of the state's database. `cache` is shared by the generations, so that an
-/// install doesn't double it.
+/// Returns the options for the state database. All generations share `cache`, so that a snapshot
+/// install does not double the memory.
 pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     let mut options = common()?;
     options.set_write_buffer_size(STATE_MEMTABLE_BYTES);
     options.add_compact_on_deletion_collector_factory(TOMBSTONES_MAX, TOMBSTONES_MAX / 2, 0.0);
-    // One being filled, two being written out.
+    // One active memtable and two being flushed.
     options.set_max_write_buffer_number(3);
-    // One column family: each flush carries the Applied record of the batches in it, so
-    // what is on disk is always the state at one log index.
+    // With one column family, each flush includes the `Applied` record of its batches. The state on
+    // disk therefore always corresponds to one log index.
     options.set_atomic_flush(false);
-    // Levels sized from the last one: about 1.1 times the live bytes on disk.
+    // Size levels from the last one, which keeps disk usage at about 1.1 times the live data.
     options.set_level_compaction_dynamic_level_bytes(true);
     options.set_target_file_size_base(64 * MIB as u64);
     options.set_max_bytes_for_level_base(256 * MIB as u64);
     let mut table = table(cache);
     table.set_block_size(8 << 10);
-    // Most look-ups are for single keys, many of them absent (tombstones, dedupe records).
+    // Most reads are point lookups, often of absent keys (tombstones, idempotency records).
     table.set_bloom_filter(10.0, false);
-    // Indexes and filters in pieces that the cache can drop: memory doesn't grow with the
-    // state. Only the small top level stays.
+    // Partition indexes and filters so that the cache can evict them and memory does not grow with
+    // the state. Only the small top level is pinned.
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
     table.set_pin_top_level_index_and_filter(true);
@@ -82,11 +79,11 @@ pub fn state_options(cache: &Cache) -> Result<Options, rocksdb::Error> {
     Ok(options)
 }
 
-/// Options to look into a snapshot folder, read-only.
+/// Returns the options for inspecting a snapshot directory, read-only.
 pub fn inspect_options() -> Result<Options, rocksdb::Error> {
     let mut options = common()?;
     options.create_if_missing(false);
-    // Few files open, a small cache: looking into a snapshot of any size stays cheap.
+    // Few open files and a small cache keep this cheap for a snapshot of any size.
     options.set_max_open_files(16);
     options.set_max_file_opening_threads(1);
     let mut table = table(&Cache::new_lru_cache(INSPECT_CACHE_BYTES));
@@ -97,16 +94,16 @@ pub fn inspect_options() -> Result<Options, rocksdb::Error> {
     Ok(options)
 }
 
-/// How the log is written: to the WAL's buffer; the sync thread makes it durable.
+/// Returns the write options for the log. Writes go to the WAL buffer until the sync thread fsyncs
+/// it.
 pub fn log_write() -> WriteOptions {
     let mut write = WriteOptions::default();
     write.set_sync(false);
     write
 }
 
-/// How the state is written: without a WAL, because the raft log is its WAL. It refuses
-/// instead of waiting where RocksDB would hold the writer up, so that apply can wait
-/// elsewhere than on the runtime.
+/// Returns the write options for the state. The WAL is disabled because the Raft log replaces it.
+/// Writes fail instead of stalling, so that apply can wait off the async runtime.
 pub fn state_write() -> WriteOptions {
     let mut write = WriteOptions::default();
     write.disable_wal(true);
@@ -114,21 +111,21 @@ pub fn state_write() -> WriteOptions {
     write
 }
 
-/// The same, but it waits: for threads that may block.
+/// Like [`state_write`], but waits during a write stall. For threads that may block.
 pub fn state_write_waiting() -> WriteOptions {
     let mut write = WriteOptions::default();
     write.disable_wal(true);
     write
 }
 
-/// A flush that is durable when it returns, and doesn't wait for a quieter moment.
+/// Returns options for a flush that is durable when it returns.
 pub fn flush_now() -> FlushOptions {
     let mut flush = FlushOptions::default();
     flush.set_wait(true);
     flush
 }
 
-/// A flush that is only started.
+/// Returns options for a flush that runs in the background.
 pub fn flush_in_background() -> FlushOptions {
     let mut flush = FlushOptions::default();
     flush.set_wait(false);
@@ -143,25 +140,25 @@ fn common() -> Result<Options, rocksdb::Error> {
          memtable_op_scan_flush_trigger={TOMBSTONES_MAX}"
     ))?;
     options.create_if_missing(true);
-    // Checksums of everything read are verified, and a background error stops writes.
+    // Verify checksums on every read, and stop writes after a background error.
     options.set_paranoid_checks(true);
-    // Values arrive encrypted: they don't get smaller.
+    // Values are encrypted, so they do not compress.
     options.set_compression_type(DBCompressionType::None);
     // Flushes and compactions share two threads.
     options.set_max_background_jobs(2);
-    // Dirty pages are written out as they come, so that a large flush doesn't hold up the
-    // fsync of the log on the same disk.
+    // Write back dirty pages incrementally, so that a large flush does not delay the log's fsync on
+    // the same disk.
     options.set_bytes_per_sync(MIB as u64);
-    // Bounded file descriptors at any size.
+    // Bound the number of file descriptors.
     options.set_max_open_files(512);
-    // A new manifest before an old one grows without bound.
+    // Bound the manifest's size.
     options.set_max_manifest_file_size(16 * MIB);
-    // Open needs no statistics of every file.
+    // Do not read every file's statistics on open.
     options.set_skip_stats_update_on_db_open(true);
-    // No statistics dumps: metrics come from us.
+    // Tenure exports its own metrics.
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
-    // RocksDB's own log goes where ours goes, and no LOG files lie in the data folder.
+    // Send RocksDB's log to `tracing` instead of LOG files in the data directory.
     options.set_info_logger(InfoLogger::new_callback_logger(
         LogLevel::Warn,
         |level, message| match level {
@@ -175,9 +172,9 @@ fn common() -> Result<Options, rocksdb::Error> {
 fn table(cache: &Cache) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
-    // Indexes and filters count against the cache instead of growing beside it.
+    // Count indexes and filters against the cache size.
     table.set_cache_index_and_filter_blocks(true);
-    // Format 5: fast filters; read by every RocksDB since 6.6.
+    // Format 5 has fast filters and is readable by RocksDB 6.6 and later.
     table.set_format_version(5);
     table
 }

@@ -1,13 +1,12 @@
-//! TLS of the peer port: version 1.3 only, both sides show a certificate and prove that
-//! they hold its key, and the key itself is what is trusted.
+//! Mutual TLS 1.3 for the peer port. Peers are identified by their public keys.
 //!
-//! A listener lets every key in and tags the connection with it; `peer_server` decides per
-//! request what that key may do. A dialler pins the key it expects. Names and validity
-//! periods in self-signed certificates mean nothing here. With an operator's CA both sides
-//! demand a chain to it **on top**: a certificate of that CA alone opens nothing.
+//! The listener accepts any key and tags the connection with it; `peer_server` authorizes each
+//! request. The dialing side pins the key that it expects. Names and validity periods in
+//! self-signed certificates are ignored. If a CA is configured, both sides require a chain to it
+//! **in addition**: a certificate from that CA is not enough by itself.
 //!
-//! Must never use a process-wide crypto provider, session resumption or early data: each
-//! connection is a full handshake, so that a removed key can't come back by a ticket.
+//! This module must not use a process-wide crypto provider, session resumption or early data. Every
+//! connection does a full handshake, so a removed key cannot return with a ticket.
 
 use std::{fmt, io, sync::Arc};
 
@@ -34,28 +33,28 @@ use zeroize::Zeroizing;
 
 use crate::identity::NodeKey;
 
-/// Protocol that both sides must agree on.
+/// The required ALPN protocol.
 const ALPN: &[u8] = b"h2";
-/// Server name in every handshake: a constant, for keys and not names identify peers.
+/// Server name in every handshake. It is constant because keys, not names, identify peers.
 pub(crate) const SERVER_NAME: &str = "tenure-peer";
 
-/// What an operator may demand of the peer port beyond pinned keys.
+/// Optional peer port settings in addition to key pinning.
 #[derive(Clone, Debug, Default)]
 pub struct PeerTlsOptions {
-    /// PEM certificates of an authority that must have signed every peer's certificate.
+    /// PEM certificates of the CA that must have signed every peer's certificate.
     pub ca_pem: Option<Vec<u8>>,
-    /// Certificate and key of this node, in place of the pair that it makes for itself. A
-    /// renewed certificate must keep the key: the membership pins it.
+    /// This node's certificate and key, replacing the self-signed pair. A renewed certificate must
+    /// keep the same key, because the membership pins it.
     pub certificate: Option<OperatorCertificate>,
 }
 
-/// A certificate chain and its key, given by the operator. Its extended key usage, if it
-/// has one, must allow both server and client authentication.
+/// A certificate chain and key supplied by the operator. The extended key usage, if present, must
+/// allow both server and client authentication.
 #[derive(Clone)]
 pub struct OperatorCertificate {
-    /// The chain, leaf first, PEM.
+    /// The PEM chain, leaf first.
     pub certificate_pem: Vec<u8>,
-    /// The private key, PEM.
+    /// The PEM private key.
     pub key_pem: Zeroizing<Vec<u8>>,
 }
 
@@ -65,28 +64,28 @@ impl fmt::Debug for OperatorCertificate {
     }
 }
 
-/// Why TLS can't be set up.
+/// An error from setting up peer TLS.
 #[derive(Debug, Error)]
 pub enum TlsError {
-    /// The operator's CA can't be read.
-    #[error("the configured CA of the peer port can't be used: {0}")]
+    /// The configured CA certificate is invalid.
+    #[error("invalid CA certificate for the peer port: {0}")]
     Authority(String),
-    /// A CA is demanded of others, and this node has no certificate of it.
-    #[error("a CA for the peer port is configured without a certificate and key of it")]
+    /// A CA is configured, but this node has no certificate.
+    #[error("a CA for the peer port requires a peer certificate and key signed by it")]
     AuthorityWithoutCertificate,
-    /// rustls refuses.
-    #[error("setting up TLS failed: {0}")]
+    /// rustls rejected the configuration.
+    #[error("failed to set up TLS: {0}")]
     Setup(#[from] TlsFailure),
 }
 
-/// The key that a dialler expects.
+/// The server key that an outbound connection expects.
 #[derive(Clone, Debug)]
 pub(crate) enum Pin {
     /// Exactly this SubjectPublicKeyInfo.
     Key(Bytes),
-    /// One whose SHA-256 is among these.
+    /// Any key with one of these SHA-256 fingerprints.
     Fingerprints(Arc<[[u8; 32]]>),
-    /// Any: the caller checks by other means whom it talks to.
+    /// Any key. The caller authenticates the peer by other means.
     Any,
 }
 
@@ -101,10 +100,10 @@ impl Pin {
 }
 
 #[derive(Debug, Error)]
-#[error("the peer holds another key than the one that is pinned for it")]
+#[error("the peer's key does not match the pinned key")]
 struct OtherKey;
 
-/// A failed handshake in words: rustls shows our own verdict in its debug form.
+/// Makes a key mismatch readable. rustls would print the verifier's error in its `Debug` form.
 pub(crate) fn explain(error: io::Error) -> io::Error {
     let other_key = error
         .get_ref()
@@ -123,7 +122,7 @@ pub(crate) fn explain(error: io::Error) -> io::Error {
     }
 }
 
-/// SHA-256 of a public key (DER SubjectPublicKeyInfo).
+/// Returns the SHA-256 of a public key (DER SubjectPublicKeyInfo).
 pub fn fingerprint(public_key: &[u8]) -> [u8; 32] {
     use ::aws_lc_rs::digest::{SHA256, digest};
     let mut bytes = [0; 32];
@@ -131,19 +130,19 @@ pub fn fingerprint(public_key: &[u8]) -> [u8; 32] {
     bytes
 }
 
-/// [`fingerprint`] in lower-case hex.
+/// Returns the [`fingerprint`] in lowercase hex.
 pub fn fingerprint_hex(public_key: &[u8]) -> String {
     use fmt::Write;
     fingerprint(public_key)
         .iter()
         .fold(String::with_capacity(64), |mut hex, byte| {
-            // Writing to a String can't fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(hex, "{byte:02x}");
             hex
         })
 }
 
-/// The DER SubjectPublicKeyInfo of a certificate.
+/// Returns a certificate's DER SubjectPublicKeyInfo.
 pub(crate) fn public_key_of(certificate: &CertificateDer<'_>) -> Result<Bytes, TlsFailure> {
     let parsed = ParsedCertificate::try_from(certificate)?;
     Ok(Bytes::copy_from_slice(
@@ -151,7 +150,7 @@ pub(crate) fn public_key_of(certificate: &CertificateDer<'_>) -> Result<Bytes, T
     ))
 }
 
-/// What both sides of the peer port need.
+/// TLS configuration for inbound and outbound peer connections.
 pub(crate) struct TlsContext {
     provider: Arc<CryptoProvider>,
     roots: Option<Arc<RootCertStore>>,
@@ -224,10 +223,10 @@ fn parse_roots(pem: &[u8]) -> Result<RootCertStore, TlsError> {
 }
 
 fn only_tls13() -> TlsFailure {
-    TlsFailure::General("the peer port speaks TLS 1.3 only".into())
+    TlsFailure::General("the peer port supports only TLS 1.3".into())
 }
 
-/// The listener's side: any key may connect once it is proven; with a CA, only under it.
+/// Verifies clients: accepts any key, provided that it chains to the CA if one is configured.
 #[derive(Debug)]
 struct AnyKeyClient {
     authority: Option<Arc<dyn ClientCertVerifier>>,
@@ -298,7 +297,7 @@ impl ClientCertVerifier for AnyKeyClient {
     }
 }
 
-/// The dialler's side: the pinned key and, with a CA, a chain to it.
+/// Verifies servers: requires the pinned key, and a chain to the CA if one is configured.
 #[derive(Debug)]
 struct PinnedServer {
     pin: Pin,

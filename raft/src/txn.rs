@@ -1,4 +1,4 @@
-//! Transactions: what a request read, and what it wants written. Pure data.
+//! Transactions: a read set and a list of writes.
 
 use bytes::Bytes;
 
@@ -8,20 +8,20 @@ use crate::types::Revision;
 /// `read_revision`.
 #[derive(Clone, Default)]
 pub struct Txn {
-    /// Revision of the state that was read; meaningless while `reads` is empty.
+    /// Revision of the state that was read. Ignored if `reads` is empty.
     pub read_revision: Revision,
-    /// What was read.
+    /// The read set.
     pub reads: ReadSet,
-    /// What is written, in order.
+    /// The writes, in order.
     pub ops: Vec<Op>,
-    /// What is written behind it, under keys that hold the transaction's own revision.
+    /// Records written after `ops`, under keys that contain the transaction's own revision.
     pub at_revision: Vec<AtRevision>,
     /// Raises the cluster version in the same entry. A lower version changes nothing.
     pub raise_cluster_version: Option<u32>,
 }
 
-/// A new record whose key ends with the revision of its transaction, big endian. The sequencer,
-/// which gives revisions, makes a plain put of it: what is proposed holds whole keys.
+/// A new record whose key ends with its transaction's big-endian revision. The sequencer turns it
+/// into a plain put when it assigns the revision, so log entries hold only complete keys.
 #[derive(Clone)]
 pub struct AtRevision {
     /// The key without the revision.
@@ -31,7 +31,7 @@ pub struct AtRevision {
 }
 
 impl AtRevision {
-    /// The put of the transaction that got `revision`.
+    /// Returns the put for a transaction at `revision`.
     pub fn put(self, revision: Revision) -> Op {
         Op::Put {
             key: [self.prefix.as_ref(), &revision.to_be_bytes()]
@@ -47,7 +47,7 @@ impl AtRevision {
     }
 }
 
-/// Keys and ranges that a transaction read, absences included.
+/// The keys and ranges that a transaction read, including absent keys.
 #[derive(Clone, Default)]
 pub struct ReadSet {
     /// Single keys.
@@ -65,8 +65,8 @@ pub enum Op {
         key: Bytes,
         /// The value.
         value: Bytes,
-        /// Revision that created the record, as it was read; `None` when this transaction
-        /// creates it. Apply is blind: it can't look it up.
+        /// The record's creation revision as it was read, or `None` for a new record. Apply does no
+        /// reads, so it cannot look this up.
         create_revision: Option<Revision>,
     },
     /// Deletes one key.
@@ -78,16 +78,16 @@ pub enum Op {
 /// A stored record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// The value, as it was put.
+    /// The value.
     pub value: Bytes,
     /// Revision that created it.
     pub create_revision: Revision,
-    /// Revision that wrote it last.
+    /// Revision that last modified it.
     pub mod_revision: Revision,
 }
 
 impl Op {
-    /// Bytes of keys and values.
+    /// Returns the size of the keys and value.
     pub fn size_bytes(&self) -> usize {
         match self {
             Self::Put { key, value, .. } => key.len() + value.len(),
@@ -98,7 +98,7 @@ impl Op {
 }
 
 impl Txn {
-    /// Bytes of all keys and values written.
+    /// Returns the total size of the written keys and values.
     pub fn size_bytes(&self) -> usize {
         let at_revision = self.at_revision.iter().map(AtRevision::size_bytes);
         self.ops.iter().map(Op::size_bytes).chain(at_revision).sum()

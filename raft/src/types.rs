@@ -1,12 +1,12 @@
-//! The types that openraft is instantiated with. Never holds behaviour.
+//! The openraft type configuration and its aliases.
 
 use std::fmt;
 
 use bytes::Bytes;
 
 openraft::declare_raft_types!(
-    /// Our instance of openraft. The leader id is the standard one: at most one leader a
-    /// term (openraft's default allows several).
+    /// Tenure's openraft types. The leader ID is standard Raft's, with at most one leader per term;
+    /// openraft's default allows several.
     pub TypeConfig:
         D = Command,
         R = (),
@@ -15,7 +15,7 @@ openraft::declare_raft_types!(
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
 );
 
-/// Id of a node: allocated by the log, never used twice.
+/// A node ID. IDs are allocated through the log and never reused.
 pub type NodeId = u64;
 /// Position in the log.
 pub type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
@@ -29,27 +29,27 @@ pub type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 /// Voter sets and members.
 pub type Membership = openraft::Membership<NodeId, Member>;
-/// What a snapshot covers.
+/// Snapshot metadata: the last log ID and the membership.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
-/// The revision of a transaction: grows by one with each, over the life of the cluster.
+/// A transaction's position in commit order. It never decreases over the cluster's lifetime.
 pub type Revision = u64;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Member {
-    /// Stable name, chosen by the operator (a pod's name); unique among members.
+    /// Stable name chosen by the operator, such as a pod name. Unique among members.
     pub name: String,
     /// `host:port` of its peer listener.
     pub peer_address: String,
     /// URL of its client listener.
     pub api_address: String,
-    /// DER SubjectPublicKeyInfo of its TLS key. Only this key may speak as this node.
+    /// DER SubjectPublicKeyInfo of its TLS key. Only this key can authenticate as this node.
     pub public_key: Bytes,
 }
 
-/// An encoded [`tenure_proto::internal::Command`]: encoded once where it is proposed, and
-/// carried as it is through log and wire. The bytes are values above the seam, so neither
-/// `Debug` nor `Display` shows them.
+/// An encoded [`tenure_proto::internal::Command`]. It is encoded once, when proposed, and passes
+/// unchanged through the log and the network. It contains application data, so `Debug` and
+/// `Display` print only its size.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Command(pub Bytes);
 

@@ -1,5 +1,5 @@
-//! Views: the state pinned at one applied index. A view never changes, and it never
-//! outlives its generation: after a snapshot was installed every read of it fails.
+//! Immutable views of the state, each pinned at one applied index. A view belongs to one
+//! generation, and all its reads fail after a snapshot install replaces that generation.
 
 use std::sync::Arc;
 
@@ -15,23 +15,23 @@ use crate::{
     types::Revision,
 };
 
-/// Format of a record's header.
+/// Format version of a record's header.
 pub const RECORD_FORMAT: u8 = 1;
-/// Bytes before the payload of a record: format, create revision, mod revision.
+/// Size of a record's header: format, create revision and mod revision.
 pub const RECORD_HEADER_BYTES: usize = 1 + 8 + 8;
-/// Bytes of keys and payloads that [`View::scan`] returns at most, the last row aside.
+/// Maximum size of the keys and payloads that [`View::scan`] returns, excluding the last row.
 pub const SCAN_BYTES_MAX: usize = 16 << 20;
 
-/// Why a view can't be read.
+/// An error from reading a view.
 #[derive(Debug, Error)]
 pub enum ViewError {
-    /// A snapshot was installed; the view's state is gone. Take a new view.
+    /// A snapshot replaced this view's state. Open a new view.
     #[error("the state was replaced by a snapshot")]
     GenerationEnded,
-    /// A record that this build can't read.
+    /// A record cannot be decoded by this build.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// RocksDB, or the disk under it.
+    /// A RocksDB or disk error.
     #[error("state: {0}")]
     Rocks(#[from] rocksdb::Error),
 }
@@ -48,7 +48,7 @@ struct Pinned {
 }
 
 impl View {
-    /// Pins a generation as it is now, and reads in the pinned state itself how far it is.
+    /// Pins a generation's current state, and reads the applied index from that pinned state.
     #[allow(unsafe_code)]
     pub(crate) fn pin(generation: Arc<Generation>) -> Result<Self, ViewError> {
         let db: *const DB = generation.db()?;
@@ -79,17 +79,17 @@ impl View {
         self.0.applied.info()
     }
 
-    /// Revision of the last transaction in it.
+    /// Returns the revision of the last applied transaction.
     pub fn revision(&self) -> Revision {
         self.0.applied.revision
     }
 
-    /// Cluster time of the last entry in it, milliseconds since the epoch.
+    /// Returns the cluster time of the last applied entry, in milliseconds since the Unix epoch.
     pub fn time_ms(&self) -> u64 {
         self.0.applied.time_ms
     }
 
-    /// How many restores it has seen: the restore epoch.
+    /// Returns the restore epoch: the number of restores so far.
     pub fn restores(&self) -> u64 {
         self.0.applied.restores
     }
@@ -99,17 +99,17 @@ impl View {
         self.0.applied.cluster_version
     }
 
-    /// Index of the last log entry in it.
+    /// Returns the index of the last applied log entry.
     pub fn applied_index(&self) -> u64 {
         self.applied().index
     }
 
-    /// Whether a snapshot was installed since, so that reads fail.
+    /// Returns whether a snapshot has replaced this view's state, so that reads fail.
     pub fn ended(&self) -> bool {
         self.0.generation.ended()
     }
 
-    /// The record of a key.
+    /// Returns the record at `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
         self.check()?;
         self.count(1);
@@ -130,8 +130,8 @@ impl View {
         Ok(Some(decode_record(header)?.mod_revision))
     }
 
-    /// The first `limit` records from `start` (inclusive) to `end` (exclusive), in order of
-    /// their keys, or fewer if they are large: see [`SCAN_BYTES_MAX`].
+    /// Returns up to `limit` records from `start` (inclusive) to `end` (exclusive), in key order.
+    /// Returns fewer if they reach [`SCAN_BYTES_MAX`].
     pub fn scan(
         &self,
         start: &[u8],
@@ -141,8 +141,8 @@ impl View {
         Ok(self.scan_bounded(start, end, limit, SCAN_BYTES_MAX)?.rows)
     }
 
-    /// Like [`Self::scan`], and stops after the row with which keys and payloads reach
-    /// `bytes_max`; it tells whether the range has more.
+    /// Like [`Self::scan`], but stops once keys and payloads reach `bytes_max`, and reports whether
+    /// the range has more rows.
     pub fn scan_bounded(
         &self,
         start: &[u8],
@@ -175,8 +175,8 @@ impl View {
         Ok(scan)
     }
 
-    /// Hands every record from `start` (inclusive) to `end` (exclusive) to `take`, in order of
-    /// their keys, past the cache: for reading a whole state once. Blocks.
+    /// Passes every record from `start` (inclusive) to `end` (exclusive) to `visit`, in key order.
+    /// Does not fill the cache, because it is meant for one pass over the whole state. Blocks.
     pub(crate) fn each<E: From<ViewError>>(
         &self,
         start: &[u8],
@@ -199,7 +199,7 @@ impl View {
         Ok(self.check()?)
     }
 
-    /// Like [`Self::get`], for what is read once.
+    /// Like [`Self::get`], but does not fill the cache.
     pub(crate) fn get_past_cache(&self, key: &[u8]) -> Result<Option<Record>, ViewError> {
         self.check()?;
         self.count(1);
@@ -209,7 +209,7 @@ impl View {
         }
     }
 
-    /// The stored bytes of a key that is no record.
+    /// Returns the raw bytes of a key whose value has no record header.
     pub(crate) fn get_raw(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         self.check()?;
         Ok(self.0.snapshot.get(key)?)
@@ -233,16 +233,16 @@ fn past_cache() -> ReadOptions {
     options
 }
 
-/// A part of a range.
+/// The result of a bounded scan.
 #[derive(Default)]
 pub struct Scan {
     /// Keys and records, in order.
     pub rows: Vec<(Bytes, Record)>,
-    /// Whether the range holds more after them.
+    /// Whether the range has more rows.
     pub more: bool,
 }
 
-/// A record as it is stored, into `buffer` (which is cleared).
+/// Encodes a record into `buffer`, replacing its content.
 pub(crate) fn encode_record(
     buffer: &mut Vec<u8>,
     create_revision: Revision,
@@ -257,7 +257,7 @@ pub(crate) fn encode_record(
     buffer.extend_from_slice(payload);
 }
 
-/// A record from its stored form.
+/// Decodes a stored record.
 pub(crate) fn decode_record(stored: &[u8]) -> Result<Record, CodecError> {
     let undecodable = || CodecError::Undecodable {
         what: "record",

@@ -1,5 +1,5 @@
-//! Backups take little memory at any size of the state: streaming 128 MiB out, and swapping it
-//! in again, must each add at most 16 MiB.
+//! Checks that backups use bounded memory: saving a 128 MiB state and restoring it must each add at
+//! most 16 MiB.
 
 #![allow(unsafe_code)]
 #![allow(clippy::expect_used, clippy::panic, clippy::print_stdout)]
@@ -20,7 +20,7 @@ const STATE_BYTES: usize = 128 << 20;
 const PIECE_BYTES: usize = 1 << 20;
 const RESTORE: [u8; 16] = [9; 16];
 
-/// Fills the state, stages its backup in it, and leaves the last entry to be applied.
+/// Fills the state and stages its backup. The measuring process applies the final entry.
 async fn fill(dir: &Path) {
     let (state, mut machine) = open(dir);
     let (mut noise, mut index) = (0x9e37_79b9_7f4a_7c15, 0);
@@ -74,7 +74,7 @@ async fn a_backup_of_128_mib_takes_at_most_16_mib_of_memory() {
     let index = index.parse().expect("a number");
 
     let (state, mut machine) = open(dir.path());
-    // The pages of the program and of its libraries that a save runs through are resident before.
+    // Warm up, so that the code pages that a save uses are already resident.
     let mut begun = backup::save(state.view().expect("view"), CLUSTER, ());
     assert!(begun.next().await.is_some() && begun.next().await.is_some());
     drop(begun);

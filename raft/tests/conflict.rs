@@ -1,4 +1,4 @@
-//! Transactions on a single node: conflicts, and the size of the log.
+//! Transactions on a single node: conflicts and log size.
 
 #![allow(clippy::expect_used)]
 
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 const ROUNDS: usize = 100;
 const SOON: Duration = Duration::from_secs(20);
 
-/// A node that is a cluster of its own, and active.
+/// Starts an active single-node cluster.
 async fn active_node(dir: &std::path::Path) -> Node {
     let config = NodeConfig {
         data_dir: dir.to_owned(),
@@ -51,7 +51,7 @@ async fn active_node(dir: &std::path::Path) -> Node {
     node
 }
 
-/// Reads one key and writes it, on the state as it is now.
+/// Reads and writes one key, against the current state.
 async fn write(node: Node, key: Bytes) -> Result<u64, SubmitError> {
     let revision = node.view().expect("a view").revision();
     let txn = Txn {
@@ -70,16 +70,15 @@ async fn write(node: Node, key: Bytes) -> Result<u64, SubmitError> {
     node.submit(txn, Instant::now() + SOON).await
 }
 
-/// Planted bug: no wait after a conflict. Caught: the state of the second attempt was older than
-/// the change, too.
+/// A conflict must be reported only once the conflicting write is applied. Otherwise the retry
+/// would read a stale state and conflict again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_conflicts_is_told_when_the_change_can_be_read() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let node = active_node(dir.path()).await;
     let mut conflicts = 0;
     for round in 0..ROUNDS {
-        // Each round has a key of its own, that only two write: the second attempt of the one
-        // that came second meets nobody.
+        // Each round has its own key and two writers, so the loser's retry cannot conflict.
         let key = Bytes::from(format!("\x02key {round}"));
         let writers = [0, 1].map(|_| {
             let (node, key) = (node.clone(), key.clone());
@@ -95,7 +94,7 @@ async fn who_conflicts_is_told_when_the_change_can_be_read() {
             conflicts += usize::from(written.unwrap_or_else(|e| panic!("round {round}: {e}")));
         }
     }
-    assert!(conflicts > 0, "no writer met another");
+    assert!(conflicts > 0, "no transactions conflicted");
     node.shutdown().await;
 }
 

@@ -1,5 +1,5 @@
-//! Frozen bytes: everything this crate writes to disk, byte by byte. Logs, states and
-//! snapshots of released versions hold exactly these; a change here is a new format.
+//! Pins the exact bytes that this crate writes to disk. Logs, states and snapshots from released
+//! versions contain them, so any change here is a format change.
 
 #![allow(clippy::expect_used)]
 
@@ -36,7 +36,7 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// All keys and values of a database, as `key = value`.
+/// Returns all rows of a database as hex `key = value` strings.
 fn dump(dir: &Path) -> Vec<String> {
     let db = DB::open_for_read_only(&Options::default(), dir, false).expect("a database");
     db.iterator(IteratorMode::Start)
@@ -159,7 +159,8 @@ const LOG: &[&str] = &[
     // entry 2: a command
     "010000000000000002 = 0801120408051002224108011080d095ffbc311801220f0a0d0a0b0a020261120576616c756522230a0f0a0d0a0202611205616761696e18010a04120202620a0a1a080a02026312020264",
 ];
-/// The two slots: creation and then the entries in the second, the vote in the first.
+/// The marker's slots. The first holds the vote; the second is written at creation and again for
+/// the entries.
 const MARKER_SLOTS: [&str; 2] = [
     "544e4d4b000000010000000000000002000000000000000000000000000000000000000000000005000000000000000206000000000000000000000020d8f0db",
     "544e4d4b0000000100000000000000030000000000000002000000000000000500000000000000050000000000000002070000000000000000000000f6130772",

@@ -1,5 +1,5 @@
-//! Snapshots take little memory at any size of the state: building, sending, receiving and
-//! installing 256 MiB (more with TENURE_SNAPSHOT_MIB) must add at most 16 MiB.
+//! Checks that snapshots use bounded memory: building, sending, receiving and installing 256 MiB
+//! (or `TENURE_SNAPSHOT_MIB`) must add at most 16 MiB.
 
 #![allow(unsafe_code)]
 #![allow(clippy::expect_used, clippy::panic, clippy::print_stdout)]
@@ -25,7 +25,7 @@ use memory::{CLUSTER, ENTRY_BYTES, apply, entry, filled, measured, open, rows, t
 
 const STATE_MIB: usize = 256;
 
-/// Of the state that is sent.
+/// Returns the size of the state to send.
 fn state_bytes() -> usize {
     let asked = env::var("TENURE_SNAPSHOT_MIB").ok();
     let asked = asked.and_then(|mib| mib.parse().ok());
@@ -41,7 +41,7 @@ async fn fill(dir: &Path) {
     state.flush().expect("flush");
 }
 
-/// As it goes over the wire: encoded and decoded again.
+/// Encodes and decodes a chunk, as the transport would.
 fn over_the_wire(chunk: SnapshotChunk) -> SnapshotChunk {
     let bytes = Bytes::from(chunk.encode_to_vec());
     SnapshotChunk::decode(bytes).expect("a chunk")

@@ -19,7 +19,7 @@ struct OnDisk;
 
 impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
-        let dir = TempDir::new().expect("a temporary folder");
+        let dir = TempDir::new().expect("a temporary directory");
         let log = LogStore::open(dir.path()).expect("an empty log");
         let state = State::open(dir.path(), [7; 16], Arc::new(NoObserver)).expect("an empty state");
         Ok((dir, log, StateMachine::new(state)))

@@ -1,6 +1,8 @@
-//! The bytes of a backup: see `backup.proto`. Written frame by frame, and read from pieces of
-//! any size; at most one frame is held. Reading trusts nothing: every length has a bound, every
-//! byte is under a checksum, records must come in order, and only the end makes a file whole.
+//! The backup file format; see `backup.proto`. Files are written frame by frame and read from
+//! chunks of any size, with at most one frame in memory.
+//!
+//! The decoder treats input as untrusted: lengths are bounded, all data is checksummed, records
+//! must be in key order, and a file is complete only with its end frame.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -13,24 +15,24 @@ use crate::{
     limits::{BACKUP_FRAME_BYTES_MAX, CLUSTER_VERSION},
 };
 
-/// A file begins with this.
+/// The first bytes of every file.
 const MAGIC: &[u8; 8] = b"TENUREBK";
 /// Magic and cluster version.
 const PREAMBLE_BYTES: usize = MAGIC.len() + 4;
 /// Kind, length, checksum.
 const FRAME_HEADER_BYTES: usize = 1 + 4 + 4;
-/// The records of a backup have keys of this tag: what lies above the seam.
+/// The key tag of application records, the only ones in a backup.
 pub const RECORDS_TAG: u8 = 2;
 
 const KIND_HEADER: u8 = 1;
 const KIND_RECORDS: u8 = 2;
 const KIND_END: u8 = 3;
 
-/// Why a file was refused.
+/// An error from decoding a backup file.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
 pub enum FormatError {
-    /// It doesn't begin like one.
-    #[error("this is not a snapshot of Tenure; those of Vault and OpenBao can't be restored here")]
+    /// The file does not start with Tenure's preamble.
+    #[error("not a Tenure snapshot; Vault and OpenBao snapshots cannot be restored")]
     NotOne,
     /// Written by a newer version.
     #[error(
@@ -41,20 +43,20 @@ pub enum FormatError {
         /// Its cluster version.
         found: u32,
     },
-    /// It ends before its end.
-    #[error("the snapshot is not whole: it was cut off")]
+    /// The end frame is missing.
+    #[error("the snapshot is truncated")]
     CutOff,
-    /// Bytes that were changed.
-    #[error("the snapshot is damaged: a checksum does not match")]
+    /// A checksum does not match.
+    #[error("the snapshot is corrupt: checksum mismatch")]
     Checksum,
-    /// Frames or records that can't be.
-    #[error("the snapshot is damaged: {0}")]
+    /// A frame or record is invalid.
+    #[error("the snapshot is corrupt: {0}")]
     Malformed(&'static str),
 }
 
 impl From<CodecError> for FormatError {
     fn from(_: CodecError) -> Self {
-        Self::Malformed("a part of it can't be decoded")
+        Self::Malformed("a frame cannot be decoded")
     }
 }
 
@@ -65,7 +67,7 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    /// Begins a file: its first bytes.
+    /// Returns an encoder and the file's preamble and header frame.
     pub fn begin(cluster_version: u32, header: &BackupHeader) -> (Self, Bytes) {
         let mut bytes = MAGIC.to_vec();
         bytes.put_u32(cluster_version);
@@ -78,7 +80,7 @@ impl Encoder {
         (encoder, bytes.into())
     }
 
-    /// The frame of some records.
+    /// Encodes a frame of records.
     pub fn records(&mut self, records: Vec<BackupRecord>) -> Bytes {
         self.records += records.len() as u64;
         let mut bytes = Vec::new();
@@ -87,7 +89,7 @@ impl Encoder {
         bytes.into()
     }
 
-    /// The last frame.
+    /// Encodes the end frame.
     pub fn end(self) -> Bytes {
         let end = BackupEnd {
             records: self.records,
@@ -101,7 +103,7 @@ impl Encoder {
 
 fn put_frame(bytes: &mut Vec<u8>, kind: u8, message: &impl Message) {
     let payload = message.encode_to_vec();
-    // Far below 4 GiB: at most one record lies above `BACKUP_FRAME_BYTES`.
+    // Far below 4 GiB: a frame exceeds `BACKUP_FRAME_BYTES` by at most one record.
     let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
     bytes.reserve(FRAME_HEADER_BYTES + payload.len());
     bytes.put_u8(kind);
@@ -118,38 +120,38 @@ fn checksum(kind: u8, length: u32, payload: &[u8]) -> u32 {
     crc.finalize()
 }
 
-/// What a file consists of.
+/// A decoded frame.
 pub enum Part {
-    /// What it is; first, once.
+    /// The header. It comes first and only once.
     Header(BackupHeader),
-    /// Records, in order of their keys over the whole file.
+    /// Records, sorted by key across the whole file.
     Records(Vec<BackupRecord>),
-    /// It is whole.
+    /// The end of a complete file.
     End(Summary),
 }
 
-/// What a whole file is.
+/// Metadata of a complete backup file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// The cluster that it was made of.
+    /// ID of the source cluster.
     pub cluster_id: Bytes,
-    /// Revision of the state in it.
+    /// Revision of the saved state.
     pub revision: u64,
-    /// Cluster time of the state in it, milliseconds since the epoch.
+    /// Cluster time of the saved state, in milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// Version of the program that made it.
+    /// The Tenure version that wrote the file.
     pub version: String,
-    /// Cluster version of the state in it.
+    /// Cluster version of the saved state.
     pub cluster_version: u32,
-    /// Its records.
+    /// Number of records.
     pub records: u64,
-    /// Its bytes.
+    /// File size in bytes.
     pub bytes: u64,
-    /// SHA-256 of all before its last frame.
+    /// SHA-256 of everything before the end frame.
     pub sha256: [u8; 32],
 }
 
-/// Reads a file from pieces of any size.
+/// Decodes a file from chunks of any size.
 pub struct Decoder {
     buffer: BytesMut,
     digest: Context,
@@ -178,19 +180,19 @@ impl Default for Decoder {
 }
 
 impl Decoder {
-    /// Adds the next bytes. Take out what they complete by [`Self::part`] before adding more.
+    /// Appends input. Drain complete frames with [`Self::next_frame`] before pushing more.
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes += bytes.len() as u64;
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next part that is complete.
+    /// Returns the next complete frame, if there is one.
     ///
     /// # Errors
-    /// See [`FormatError`]; an error is final.
+    /// See [`FormatError`]. The decoder cannot be used after an error.
     pub fn part(&mut self) -> Result<Option<Part>, FormatError> {
         if self.ended.is_some() && !self.buffer.is_empty() {
-            return Err(FormatError::Malformed("more comes after its end"));
+            return Err(FormatError::Malformed("data follows the end frame"));
         }
         if self.cluster_version == 0 && !self.preamble()? {
             return Ok(None);
@@ -202,7 +204,7 @@ impl Decoder {
         let length = u32::from_be_bytes([l0, l1, l2, l3]);
         let size = usize::try_from(length).unwrap_or(usize::MAX);
         if size > BACKUP_FRAME_BYTES_MAX {
-            return Err(FormatError::Malformed("a frame of it is too large"));
+            return Err(FormatError::Malformed("a frame is too large"));
         }
         let Some(payload) = rest.get(..size) else {
             return Ok(None);
@@ -217,20 +219,20 @@ impl Decoder {
             KIND_HEADER => self.take_header(frame)?,
             KIND_RECORDS => self.take_records(frame)?,
             KIND_END => return self.take_end(frame).map(Some),
-            _ => return Err(FormatError::Malformed("a frame of an unknown kind")),
+            _ => return Err(FormatError::Malformed("unknown frame type")),
         };
         self.digest.update(&whole);
         Ok(Some(part))
     }
 
-    /// After the last byte: what the file is.
+    /// Returns the file's summary after all input has been pushed.
     ///
     /// # Errors
-    /// It isn't whole.
+    /// Fails if the file is truncated or has trailing data.
     pub fn finish(self) -> Result<Summary, FormatError> {
         match self.ended {
             Some(summary) if self.buffer.is_empty() => Ok(summary),
-            Some(_) => Err(FormatError::Malformed("more comes after its end")),
+            Some(_) => Err(FormatError::Malformed("data follows the end frame")),
             None => Err(FormatError::CutOff),
         }
     }
@@ -256,12 +258,12 @@ impl Decoder {
 
     fn take_header(&mut self, payload: Bytes) -> Result<Part, FormatError> {
         if self.header.is_some() {
-            return Err(FormatError::Malformed("it has two headers"));
+            return Err(FormatError::Malformed("duplicate header"));
         }
-        let header: BackupHeader = decode("header of a backup", payload)?;
-        // Revisions go on from it: a forged one must leave room for all there will ever be.
+        let header: BackupHeader = decode("backup header", payload)?;
+        // Revisions continue from this value, so a forged one must not cause an overflow later.
         if header.revision > u64::MAX >> 1 {
-            return Err(FormatError::Malformed("its revision can't be"));
+            return Err(FormatError::Malformed("the revision is out of range"));
         }
         self.header = Some(header.clone());
         Ok(Part::Header(header))
@@ -269,16 +271,16 @@ impl Decoder {
 
     fn take_records(&mut self, payload: Bytes) -> Result<Part, FormatError> {
         let header = self.header.as_ref();
-        let header = header.ok_or(FormatError::Malformed("it has no header"))?;
-        let BackupRecords { records } = decode("records of a backup", payload)?;
+        let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
+        let BackupRecords { records } = decode("backup records", payload)?;
         for record in &records {
             let in_order = self.last_key < record.key;
             if !in_order || record.key.first() != Some(&RECORDS_TAG) {
-                return Err(FormatError::Malformed("its records are not in order"));
+                return Err(FormatError::Malformed("records are out of order"));
             }
             let revisions = record.create_revision..=header.revision;
             if !revisions.contains(&record.mod_revision) {
-                return Err(FormatError::Malformed("a record of it has no revision"));
+                return Err(FormatError::Malformed("a record has an invalid revision"));
             }
             self.last_key = record.key.clone();
         }
@@ -288,8 +290,8 @@ impl Decoder {
 
     fn take_end(&mut self, payload: Bytes) -> Result<Part, FormatError> {
         let header = self.header.clone();
-        let header = header.ok_or(FormatError::Malformed("it has no header"))?;
-        let end: BackupEnd = decode("end of a backup", payload)?;
+        let header = header.ok_or(FormatError::Malformed("the header is missing"))?;
+        let end: BackupEnd = decode("backup end frame", payload)?;
         let digest = self.digest.clone().finish();
         if end.sha256.as_ref() != digest.as_ref() || end.records != self.records {
             return Err(FormatError::Checksum);
@@ -311,7 +313,7 @@ impl Decoder {
     }
 }
 
-/// Whether a key belongs into a backup.
+/// Returns whether `key` belongs in a backup.
 pub(crate) fn crosses(key: &[u8]) -> bool {
     key.first() == Some(&RECORDS_TAG)
 }

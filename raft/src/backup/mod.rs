@@ -1,10 +1,10 @@
-//! Backups: the records above the seam as one file, and back. A file holds what the state
-//! holds, ciphertext, and never a key of this crate's own: members, node ids and join tokens
-//! belong to a cluster, not to its data.
+//! Backups: the application layer's encrypted records as one file. A backup never contains this
+//! crate's own keys, because members, node IDs and join tokens belong to a cluster and not to its
+//! data.
 //!
-//! - [`format`]: the bytes of a file, written and read piece by piece.
-//! - [`save()`]: a pinned state as a stream of frames.
-//! - [`staging`]: where the pieces of a file lie until they are swapped in.
+//! - [`format`]: the file format, with an incremental encoder and decoder.
+//! - [`save()`]: streams a view as frames.
+//! - [`staging`]: stores a file's chunks until a restore swaps them in.
 
 mod format;
 mod save;

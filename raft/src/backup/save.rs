@@ -1,5 +1,5 @@
-//! A pinned state as the frames of a backup. A thread that may block reads, and waits while the
-//! receiver is slow: a frame or two are in memory at any size. It changes nothing.
+//! Streams a view as backup frames. A blocking thread reads the records and waits for a slow
+//! receiver, so only a few frames are in memory at a time.
 
 use std::time::Duration;
 
@@ -15,22 +15,22 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// Why a backup broke off.
+/// An error that interrupted a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum SaveError {
-    /// The state can't be read, or was replaced meanwhile.
+    /// The state is unreadable or was replaced.
     #[error(transparent)]
     View(#[from] ViewError),
-    /// The receiver was too slow, or what reads failed.
-    #[error("the backup broke off before its end")]
+    /// The receiver was too slow, or the reading thread failed.
+    #[error("the backup was interrupted")]
     BrokenOff,
 }
 
 type Frames = mpsc::Sender<Bytes>;
 
-/// Streams the records of a pinned state as the bytes of a file, a frame at a time. Without its
-/// last frame a file isn't whole, so that one that broke off is found out. `turn` is dropped with the
-/// view, whether anybody still looks at the stream or not. Must be called on the runtime.
+/// Streams a view's records as a backup file, one frame at a time. An interrupted backup is
+/// detectable because it lacks the end frame. `guard` is dropped together with the view, even if
+/// the stream is no longer polled. Must be called inside the Tokio runtime.
 pub fn save<T: Send + 'static>(
     view: View,
     cluster_id: [u8; 16],
@@ -44,7 +44,7 @@ pub fn save<T: Send + 'static>(
     )
 }
 
-/// The same for a receiver that may wait for so long before it takes the next frame.
+/// Like [`save`], with a custom idle timeout for the receiver.
 pub(crate) fn save_within<T: Send + 'static>(
     idle: Duration,
     view: View,
@@ -57,8 +57,8 @@ pub(crate) fn save_within<T: Send + 'static>(
         let _turn = turn;
         send_all(&view, cluster_id, idle, &frames, &runtime)
     });
-    // Behind the frames, and not among them: a queue that is full would lose it, and the stream end
-    // as if it were whole.
+    // Append the error after the frames instead of queuing it. A full queue would drop it, and the
+    // stream would appear to end normally.
     let ended = async move {
         match sending.await {
             Ok(Ok(())) => None,
@@ -71,7 +71,7 @@ pub(crate) fn save_within<T: Send + 'static>(
 }
 
 enum Stopped {
-    /// Nobody receives any more, or not in time.
+    /// The receiver was dropped or timed out.
     Gone,
     Failed(SaveError),
 }

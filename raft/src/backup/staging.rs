@@ -1,21 +1,21 @@
-//! Where the pieces of a backup lie on all nodes until they are swapped in: records of a tag of
-//! their own, below the seam, put there by the log like all others, so that a node that was away
-//! gets them too. A swap takes none of them along.
+//! Storage for a backup's chunks until a restore swaps them in. Chunks have their own key tag and
+//! are replicated through the log, so a node that was down receives them too. The swap does not
+//! copy them to the new generation.
 
 use bytes::Bytes;
 
 use super::format::{Decoder, FormatError, Part, Summary};
 use crate::view::{View, ViewError};
 
-/// Tag of staged pieces.
+/// Key tag of staged chunks.
 pub(crate) const TAG: u8 = 3;
-/// All staged pieces, of whichever restore.
+/// Key range of the staged chunks of all restores.
 pub(crate) const RANGE: (&[u8], &[u8]) = (&[TAG], &[TAG + 1]);
 
-/// A restore; random.
+/// The random ID of a restore.
 pub(crate) type RestoreId = [u8; 16];
 
-/// The key of a piece.
+/// Returns the key of a chunk.
 pub(crate) fn key(restore: &RestoreId, piece: u64) -> Bytes {
     let mut key = Vec::with_capacity(1 + restore.len() + 8);
     key.push(TAG);
@@ -24,22 +24,22 @@ pub(crate) fn key(restore: &RestoreId, piece: u64) -> Bytes {
     key.into()
 }
 
-/// Why staged pieces can't be swapped in.
+/// An error from reading staged chunks.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StagedError {
-    /// They are no whole file.
+    /// The chunks do not form a valid backup file.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// A piece isn't there.
-    #[error("piece {0} of the snapshot is missing")]
+    /// A chunk is missing.
+    #[error("chunk {0} of the snapshot is missing")]
     Missing(u64),
-    /// They can't be read.
+    /// Reading the state failed.
     #[error(transparent)]
     View(#[from] ViewError),
 }
 
-/// Reads the pieces of a restore in order and hands each part of the file to `take`. One piece
-/// and one frame are in memory at a time. Blocks.
+/// Reads a restore's chunks in order and passes each frame to `visit`. Holds one chunk and one
+/// frame in memory at a time. Blocks.
 pub(crate) fn read<E: From<StagedError>>(
     view: &View,
     restore: &RestoreId,

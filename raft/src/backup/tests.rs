@@ -1,4 +1,4 @@
-//! Tests of the file: what is written is read, and nothing else is.
+//! Tests of the backup file format: round trips, and rejection of invalid files.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -26,7 +26,7 @@ fn header() -> BackupHeader {
     }
 }
 
-/// The frames of a file of so many records, some to each.
+/// Returns the frames of a file with `count` records, `per_frame` in each frame.
 fn frames(count: u64, each: usize) -> Vec<Bytes> {
     let records: Vec<_> = (1..=count).map(record).collect();
     let (mut encoder, first) = Encoder::begin(1, &header());
@@ -102,7 +102,7 @@ fn what_is_not_whole_is_refused() {
     }
     assert!(read(&[file.as_slice(), b"x"].concat(), 50).is_err());
     assert!(read(&[file.as_slice(), &file].concat(), 50).is_err());
-    // Each frame is sound by itself.
+    // Each remaining frame is valid by itself.
     for left_out in 0..frames.len() {
         let mut some = frames.clone();
         some.remove(left_out);
@@ -148,7 +148,7 @@ fn other_files_and_newer_ones_are_told_apart() {
     assert_eq!(read(&none, 9).unwrap_err(), FormatError::NotOne);
 }
 
-/// Sound frames with records that no state holds.
+/// Valid frames whose records could not come from a real state.
 #[test]
 fn records_out_of_order_or_out_of_place_are_refused() {
     let other = |key: &'static [u8]| BackupRecord {
@@ -175,7 +175,7 @@ fn records_out_of_order_or_out_of_place_are_refused() {
         let refused = read(&[first, frame, encoder.end()].concat(), 64);
         assert!(matches!(refused, Err(FormatError::Malformed(_))));
     }
-    // An announced length alone costs nothing and is refused.
+    // An oversized length is rejected before its payload arrives.
     let (_, first) = Encoder::begin(1, &header());
     let huge = [first.as_ref(), &[2, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0]].concat();
     assert!(matches!(read(&huge, 99), Err(FormatError::Malformed(_))));

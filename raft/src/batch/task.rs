@@ -1,5 +1,5 @@
-//! The task of the sequencer: takes proposals in order, builds entries of them, and answers. It
-//! proposes a transaction once at most.
+//! The sequencer's task: batches proposals into log entries, in order, and replies to the
+//! submitters. Each transaction is proposed at most once.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub(super) struct Task {
     pub(super) proposed: Proposed,
     pub(super) resolver: Resolver,
     pub(super) next_revision: Revision,
-    /// Each resolves to whether its entry was applied, after answering its submitters.
+    /// Each future replies to its entry's submitters, then yields whether the entry was applied.
     pub(super) in_flight: FuturesUnordered<BoxFuture<'static, bool>>,
 }
 
@@ -48,7 +48,7 @@ impl Task {
                 biased;
                 () = stop.cancelled() => break,
                 Some(applied) = self.in_flight.next(), if !self.in_flight.is_empty() => {
-                    // After a failure revisions can't be foretold: end this activation.
+                    // After a failure the next revision is unknown, so stop this sequencer.
                     if !applied {
                         stop.cancel();
                     }
@@ -71,8 +71,8 @@ impl Task {
         while self.in_flight.next().await.is_some() {}
     }
 
-    /// Builds one entry from `first` and what is queued behind it, and proposes it. False
-    /// when nothing may follow it: raft has stopped, or a restore was proposed.
+    /// Proposes one entry with `first` and the proposals queued behind it. Returns `false` if
+    /// nothing may follow, because Raft has stopped or the entry is a restore.
     async fn propose(
         &mut self,
         first: Proposal,
@@ -133,7 +133,7 @@ impl Task {
         }
     }
 
-    /// Gives a transaction its revision and its place in the batch, or sends it back.
+    /// Assigns a revision to a transaction and adds it to the batch, or rejects it.
     fn admit(&mut self, proposal: Proposal, batch: &mut Batch) {
         let Proposal {
             txn,
@@ -157,7 +157,7 @@ impl Task {
             return;
         }
         if let Some(swap_in) = swap_in {
-            // Above all revisions of the records that come: they only grow.
+            // Revisions only grow, so continue above those of the restored records.
             let Some(first) = after_gap(self.next_revision.max(swap_in.revision)) else {
                 let _ = reply.send(Err(SubmitError::NotActive.into()));
                 return;
@@ -170,7 +170,7 @@ impl Task {
         batch.bytes += txn.size_bytes();
         batch.raise_cluster_version = batch.raise_cluster_version.max(txn.raise_cluster_version);
         let mut ops = txn.ops;
-        // Apply gives the transaction this very revision: its entry says where it begins.
+        // Apply assigns the same revision, because the entry carries its first revision.
         ops.extend(txn.at_revision.into_iter().map(|row| row.put(revision)));
         self.resolver.record(revision, &ops);
         batch.replies.push((reply, revision));
@@ -178,9 +178,9 @@ impl Task {
     }
 }
 
-/// Where the revisions of a restored state begin: above those that others may have been told of
-/// since the file was saved, and nowhere that another restore of it begins. `None` without
-/// randomness.
+/// Returns the first revision of a restored state. It is above any revision that clients may have
+/// seen since the backup, and differs between restores of one file. Returns `None` if the random
+/// source fails.
 pub(crate) fn after_gap(revision: Revision) -> Option<Revision> {
     let mut random = [0; 8];
     aws_lc_rs::rand::fill(&mut random).ok()?;
@@ -197,7 +197,7 @@ pub(super) struct Batch {
     raise_cluster_version: Option<u32>,
 }
 
-/// What was held back, or the next one of the queue.
+/// Returns the deferred proposal, or else the next queued one.
 async fn next(
     held: &mut Option<Proposal>,
     proposals: &mut mpsc::Receiver<Proposal>,
@@ -208,8 +208,8 @@ async fn next(
     }
 }
 
-/// Proposes an entry for one leadership. The future tells whether it was applied; `None`
-/// when raft has stopped.
+/// Proposes an entry that is fenced to one leadership. The returned future yields whether it was
+/// applied. Returns `None` if Raft has stopped.
 pub async fn propose(
     raft: &Raft<TypeConfig, StateMachine>,
     leader: &LeaderId,
@@ -226,7 +226,7 @@ pub async fn propose(
         match outcome.await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => {
-                tracing::debug!(%error, "an entry was not applied");
+                tracing::debug!(%error, "log entry was not applied");
                 false
             }
             // Raft has stopped.

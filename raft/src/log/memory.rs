@@ -1,5 +1,5 @@
-//! What the log knows without reading the disk: its ends, the vote, and its newest entries,
-//! so that replication and apply hardly ever read RocksDB. Bounded in bytes.
+//! The log's in-memory state: its bounds, the vote, and a size-limited cache of the newest entries.
+//! Replication and apply therefore rarely read RocksDB.
 
 use std::{
     collections::VecDeque,
@@ -25,19 +25,19 @@ pub(super) struct Memory {
     pub vote_sync: Option<(Instant, Duration)>,
     pub sizes: Sizes,
     pub committed: Option<LogId>,
-    /// Entries up to it are gone.
+    /// The last purged entry.
     pub purged: Option<LogId>,
     /// The last entry, or the purge point of an empty log.
     pub last: Option<LogId>,
-    /// Index of the first entry that is stored; one past the last of an empty log.
+    /// Index of the first stored entry, or one past `last` if the log is empty.
     first: u64,
-    /// The newest entries, without a gap, up to `last`.
+    /// The newest entries, contiguous up to `last`.
     recent: VecDeque<Recent>,
     recent_bytes: usize,
 }
 
 impl Memory {
-    /// `newest` and `first` are what the disk holds above the purge point.
+    /// `newest` and `first` describe the entries on disk after the purge point.
     pub fn new(
         vote: Option<Vote>,
         committed: Option<LogId>,
@@ -60,13 +60,13 @@ impl Memory {
         }
     }
 
-    /// The part of a range that the log holds.
+    /// Returns the part of `range` that the log holds.
     pub fn clamp(&self, range: Range<u64>) -> Range<u64> {
         let after_last = self.last.map_or(0, |last| last.index() + 1);
         range.start.max(self.first)..range.end.min(after_last)
     }
 
-    /// Index of the oldest entry that is in memory; entries before it are on disk only.
+    /// Returns the index of the oldest cached entry. Earlier entries are only on disk.
     pub fn recent_from(&self) -> u64 {
         match self.recent.front() {
             Some(oldest) => oldest.entry.log_id.index(),
@@ -74,7 +74,7 @@ impl Memory {
         }
     }
 
-    /// Entries of a range that is wholly in memory, up to a number of bytes but at least one.
+    /// Returns the entries of a fully cached range, up to `bytes_max` but at least one.
     pub fn recent(&self, range: Range<u64>, bytes_max: usize) -> Vec<Entry> {
         let skip = range.start.saturating_sub(self.recent_from()) as usize;
         let count = range.end.saturating_sub(range.start) as usize;
@@ -92,7 +92,7 @@ impl Memory {
             .collect()
     }
 
-    /// Takes in an appended entry; the caller checked that it follows the last one.
+    /// Adds an appended entry. The caller has checked that it follows the last one.
     pub fn push(&mut self, entry: Entry, bytes: usize) {
         if self.last.is_none() {
             self.first = entry.log_id.index();
@@ -106,7 +106,7 @@ impl Memory {
         }
     }
 
-    /// Forgets the entries after `keep`, which the caller has compared with `last`.
+    /// Removes the entries after `keep`. The caller has checked that `keep` precedes `last`.
     pub fn truncate(&mut self, keep: Option<LogId>) {
         let next = keep.map_or(0, |keep| keep.index() + 1);
         while let Some(newest) = self.recent.back() {
@@ -120,7 +120,7 @@ impl Memory {
         self.last = keep;
     }
 
-    /// Forgets the entries up to `upto`.
+    /// Removes the entries up to `upto`, inclusive.
     pub fn purge(&mut self, upto: LogId) {
         while self
             .recent

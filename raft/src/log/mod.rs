@@ -1,11 +1,11 @@
-//! The raft log and the vote: a RocksDB database of its own, fsynced by one thread, with a
-//! durable marker beside it. It must never signal an append or a vote before its fsync.
+//! The Raft log and vote, stored in their own RocksDB database with a marker file next to it. One
+//! thread does all fsyncs. An append or vote is never acknowledged before its fsync.
 //!
-//! - [`memory`]: what is known without reading the disk, and the recent entries.
-//! - [`sync`]: the one thread that makes things durable and tells who waits for it.
-//! - [`open`]: opens the log, and refuses one that lost what was durable.
-//! - [`sizes`]: how many bytes follow an index, for purging by size.
-//! - [`reader`]: reads, for replication and apply.
+//! - [`memory`]: in-memory metadata and the cache of recent entries.
+//! - [`sync`]: the thread that fsyncs and notifies waiters.
+//! - [`open`]: opens the log and detects lost data.
+//! - [`sizes`]: tracks entry sizes, for purging by size.
+//! - [`reader`]: reads for replication and apply.
 
 mod memory;
 mod open;
@@ -37,35 +37,35 @@ use crate::{
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
-/// Keys of the log's database: one tag byte, then the rest.
+/// Keys of the log database. Each starts with a tag byte.
 mod keys {
-    /// `u32` be: version of everything in the database.
+    /// The database's format version, as a big-endian `u32`.
     pub const FORMAT: &[u8] = b"\x00format";
     /// An encoded `Vote`.
     pub const VOTE: &[u8] = b"\x00vote";
-    /// An encoded `LogId`: what was known to be committed. Not fsynced by itself.
+    /// The last `LogId` known to be committed. Writing it does not trigger an fsync.
     pub const COMMITTED: &[u8] = b"\x00committed";
-    /// An encoded `LogId`: entries up to it are gone.
+    /// The last purged `LogId`.
     pub const PURGED: &[u8] = b"\x00purged";
-    /// After every entry.
+    /// Sorts after every entry key.
     pub const ENTRIES_END: &[u8] = b"\x02";
     const ENTRY: u8 = 1;
 
-    /// An encoded `LogEntry`: in order of its index.
+    /// Returns the key of a `LogEntry`. These keys sort by index.
     pub fn entry(index: u64) -> [u8; 9] {
         let mut key = [ENTRY; 9];
         key[1..].copy_from_slice(&index.to_be_bytes());
         key
     }
 
-    /// The index in the key of an entry; none for another kind of key.
+    /// Returns the index in an entry key, or `None` for any other key.
     pub fn index_of(key: &[u8]) -> Option<u64> {
         let index = key.strip_prefix(&[ENTRY])?;
         Some(u64::from_be_bytes(index.try_into().ok()?))
     }
 }
 
-/// What the handles and the sync thread share.
+/// State shared by the handles and the sync thread.
 struct Inner {
     db: DB,
     memory: Mutex<Memory>,
@@ -99,12 +99,12 @@ impl Inner {
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        // The sections under this lock don't panic half-way; what they leave is whole.
+        // Code that holds this lock cannot panic midway, so poisoning can be ignored.
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The sending side of the sync thread; the thread ends when it is closed or dropped.
+/// A handle to the sync thread. The thread exits when this is stopped or dropped.
 struct SyncHandle {
     jobs: mpsc::Sender<Job>,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -112,7 +112,7 @@ struct SyncHandle {
 
 impl SyncHandle {
     fn stop(&self) {
-        // A thread that is gone already is as good as stopped.
+        // The send fails only if the thread has already exited.
         let _ = self.jobs.send(Job::Stop);
         let thread = self
             .thread
@@ -122,7 +122,7 @@ impl SyncHandle {
         if let Some(thread) = thread
             && thread.join().is_err()
         {
-            tracing::error!("the log's sync thread panicked");
+            tracing::error!("log sync thread panicked");
         }
     }
 }
@@ -141,24 +141,24 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// Bytes appended since the last [`Self::reset_bytes`]; after an open, the bytes found.
-    /// It drives the snapshot policy.
+    /// Returns the bytes appended since the last [`Self::reset_bytes`], starting from the log's
+    /// size at open. Used to trigger snapshots.
     pub fn bytes_since_purge(&self) -> u64 {
         self.inner.bytes.load(Ordering::Relaxed)
     }
 
-    /// Starts the count again: a snapshot that covers what was counted was asked for.
+    /// Resets the byte count after a snapshot has been requested.
     pub fn reset_bytes(&self) {
         self.inner.bytes.store(0, Ordering::Relaxed);
     }
 
-    /// Index of the last entry; 0 for an empty log.
+    /// Returns the index of the last entry, or 0 for an empty log.
     pub fn last_index(&self) -> u64 {
         self.inner.memory().last.map_or(0, |last| last.index())
     }
 
-    /// For how long the fsync that runs now has been running: a disk that hangs shows here
-    /// and nowhere else. Zero when none runs.
+    /// Returns how long the current fsync has been running, or zero if there is none. This is the
+    /// only sign of a hung disk.
     pub fn sync_pending_for(&self) -> Duration {
         self.inner.watch.pending_for()
     }
@@ -202,14 +202,13 @@ impl LogStore {
             .await
     }
 
-    /// Makes durable what is queued and ends the sync thread. What is asked of the log
-    /// afterwards is answered with an error. Blocks; the files are released with the last
-    /// handle and reader.
+    /// Syncs queued writes and stops the sync thread. Later writes fail. Blocks. The files are
+    /// closed when the last handle and reader are dropped.
     pub fn close(self) {
         self.sync.stop();
     }
 
-    /// Queues a job and waits for its answer.
+    /// Queues a job and waits for its result.
     async fn call(
         &self,
         job: impl FnOnce(oneshot::Sender<io::Result<()>>) -> Job,
@@ -221,8 +220,8 @@ impl LogStore {
         answer.await.unwrap_or_else(|_| Err(closed()))
     }
 
-    /// Writes entries to RocksDB (not yet durable) and makes them readable. Gives the id of
-    /// the last entry in the log.
+    /// Writes entries to RocksDB, without an fsync, and makes them readable. Returns the last log
+    /// ID.
     fn write_entries(&self, entries: Vec<Entry>) -> io::Result<Option<LogId>> {
         let mut batch = WriteBatch::default();
         let mut sizes = Vec::with_capacity(entries.len());
@@ -279,8 +278,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        // No fsync: it runs before every apply, and an older value only means that more
-        // entries wait for the leader's word after a restart.
+        // No fsync, because this runs before every apply. A stale value only means that after a
+        // restart more entries wait for the leader to confirm their commit.
         let value = committed.as_ref().map(codec::log_id_to_proto);
         let mut batch = WriteBatch::default();
         match &value {

@@ -1,5 +1,5 @@
-//! Opens the log: reads what is kept in memory, and compares the log with its marker. It
-//! must never let a log through that lost what was durable.
+//! Opens the log, loads its in-memory state and checks it against the marker. A log that lost
+//! durable data must never open.
 
 use std::{
     io,
@@ -28,11 +28,11 @@ use crate::{
 pub(super) const LOG_DIR: &str = "log";
 pub(super) const MARKER_FILE: &str = "marker";
 
-/// Why a log can't be opened.
+/// An error from opening the log.
 #[derive(Debug, Error)]
 pub enum LogError {
-    /// Entries that were fsynced are gone: this node may have acknowledged them, so it must
-    /// not vote. It is wiped and joins as a new node.
+    /// Fsynced entries are missing. This node may have acknowledged them, so it must not vote. It
+    /// has to be wiped and rejoin as a new node.
     #[error(
         "the Raft log is shorter than it was: it was durable up to index {marker}, and now ends at \
          {}. The disk lost data, or this is an older copy of the data directory. Empty the \
@@ -45,13 +45,14 @@ pub enum LogError {
         /// Last index found.
         found: Option<u64>,
     },
-    /// The vote that was fsynced is gone: voting again could elect two leaders in a term.
+    /// The fsynced vote is missing. Voting again could elect two leaders in one term.
     #[error(
-        "the vote of this node was lost; wipe this node's data folder and let it join as a new node"
+        "this node's Raft vote was lost; empty the data directory and join the cluster as a \
+         new node"
     )]
     VoteLost,
-    /// The entry at the marker's index isn't the one that was fsynced.
-    #[error("the entry at index {index} has term {found}, the marker says {marker}")]
+    /// The entry at the marker's index differs from the one that was fsynced.
+    #[error("the log entry at index {index} has term {found}, but the marker records term {marker}")]
     Mismatch {
         /// Index of the entry.
         index: u64,
@@ -60,30 +61,29 @@ pub enum LogError {
         /// Term in the log.
         found: u64,
     },
-    /// There is a log, but no marker to judge it by.
+    /// The log exists, but there is no marker to check it against.
     #[error(
-        "the marker of the log is missing; wipe this node's data folder and let it join as a new node"
+        "the log marker is missing; empty the data directory and join the cluster as a new node"
     )]
     MarkerMissing,
-    /// Undecodable, or written by a newer version.
+    /// Data is undecodable or was written by a newer version.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// The disk.
+    /// A file operation failed.
     #[error("log: {0}")]
     Io(#[from] io::Error),
-    /// RocksDB.
+    /// A RocksDB error.
     #[error("log: {0}")]
     Rocks(#[from] rocksdb::Error),
 }
 
 impl LogStore {
-    /// Opens the log in a data folder, or makes an empty one. A log that lost what was
-    /// durable is refused.
+    /// Opens the log in a data directory, or creates an empty one. Fails if durable data was lost.
     pub fn open(data_dir: &Path) -> Result<Self, LogError> {
         files::create_private_dir(data_dir)?;
         let marker_path = data_dir.join(MARKER_FILE);
         let log_path = data_dir.join(LOG_DIR);
-        // The marker comes first, so that no crash leaves a log without one.
+        // Create the marker first, so that a crash cannot leave a log without one.
         let marker = match marker_path.exists() {
             true => Marker::open(&marker_path)?,
             false if log_path.exists() => return Err(LogError::MarkerMissing),
@@ -129,14 +129,14 @@ impl LogStore {
     }
 }
 
-/// Refuses a newer format; marks a new database with ours, unless the marker knows of
-/// entries or a vote that a new database can't have.
+/// Rejects a newer format. Writes the current format to a new database, unless the marker records
+/// entries or a vote, which means that the old database was lost.
 fn check_or_write_format(db: &DB, marker: &Marker) -> Result<(), LogError> {
     match db.get(keys::FORMAT)? {
         Some(bytes) => {
             let found =
                 <[u8; 4]>::try_from(bytes.as_slice()).map_err(|_| CodecError::Undecodable {
-                    what: "format of the log",
+                    what: "log format version",
                     reason: format!("{} bytes", bytes.len()),
                 })?;
             codec::check_format("log", u32::from_be_bytes(found))?;
@@ -150,7 +150,7 @@ fn check_or_write_format(db: &DB, marker: &Marker) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Reads what is kept in memory.
+/// Loads the in-memory state from the database.
 fn load(db: &DB) -> Result<Memory, LogError> {
     let log_id = |key| -> Result<Option<LogId>, LogError> {
         let Some(bytes) = db.get(key)? else {
@@ -177,7 +177,7 @@ fn load(db: &DB) -> Result<Memory, LogError> {
         vote,
         log_id(keys::COMMITTED)?,
         purged,
-        // Files dropped by a purge may uncover entries below it that were deleted before.
+        // Dropping files in a purge can resurrect deleted entries below the purge point.
         newest.filter(|newest| purged.is_none_or(|purged| newest.index() > purged.index())),
         first,
     ))
@@ -193,7 +193,7 @@ fn entry_at(entries: &rocksdb::DBRawIterator<'_>) -> Result<Option<Entry>, LogEr
     }
 }
 
-/// Refuses a log that is behind its marker.
+/// Rejects a log that is behind its marker.
 fn compare(db: &DB, memory: &Memory, mark: Mark) -> Result<(), LogError> {
     if let Some(marked) = mark.last {
         let found = memory.last.map(|last| last.index());

@@ -1,5 +1,5 @@
-//! Reads of the log: from memory where they can be, else from RocksDB on a thread that may
-//! block. A hole is an error, never skipped.
+//! Log reads, served from the cache or else from RocksDB on a blocking thread. A missing entry is
+//! always an error.
 
 use std::{
     fmt::Debug,
@@ -35,8 +35,7 @@ impl LogReader {
         Self { inner }
     }
 
-    /// The entries of a range that the log holds, from its start; up to `bytes_max` bytes,
-    /// but at least one.
+    /// Returns the stored entries from the start of `range`, up to `bytes_max` but at least one.
     async fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         {
             let memory = self.inner.memory();
@@ -58,7 +57,7 @@ impl LogReader {
         self.inner.memory().vote
     }
 
-    /// A range as a stream that holds no more than one bounded piece in memory.
+    /// Streams a range in size-limited chunks, holding one at a time.
     fn pieces(&self, range: Range<u64>) -> impl Stream<Item = io::Result<Vec<Entry>>> + use<> {
         let range = self.inner.memory().clamp(range);
         stream::try_unfold((self.clone(), range), |(reader, range)| async move {
@@ -71,7 +70,7 @@ impl LogReader {
                     let rest = last.log_id.index() + 1..range.end;
                     Ok(Some((piece, (reader, rest))))
                 }
-                // Purged or truncated under the stream.
+                // The range was purged or truncated while streaming.
                 None => Ok(None),
             }
         })
@@ -123,8 +122,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
             ))),
         };
         let first = stream::iter(check().err().map(Err));
-        // Under the same leader nothing is truncated, so a piece is good if the leader is
-        // still the same after it was read.
+        // Nothing is truncated under one leader, so a chunk is valid if the leader is unchanged
+        // after reading it.
         let pieces = self
             .pieces(to_range(&range))
             .map_err(LeaderBoundedStreamError::from)
@@ -158,7 +157,7 @@ fn to_range(range: &impl RangeBounds<u64>) -> Range<u64> {
     start..end
 }
 
-/// Reads what is on disk only, and with no bound also what follows in memory.
+/// Reads the uncached part of `range`. If `bytes_max` is unlimited, also returns the cached part.
 fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
     let (mut on_disk, range, in_memory) = {
         let memory = inner.memory();
@@ -175,7 +174,7 @@ fn read_disk(inner: &Inner, range: Range<u64>, bytes_max: usize) -> io::Result<V
         } else {
             Vec::new()
         };
-        // Made under the lock: it sees the log as memory describes it now.
+        // Create the iterator under the lock, so that it is consistent with the cache.
         (
             inner.db.raw_iterator(),
             range.start..range.end.min(from),

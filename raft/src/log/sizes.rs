@@ -35,14 +35,14 @@ impl Sizes {
         }
     }
 
-    /// Cuts the log before index `next`. The bytes stay counted: they are still on disk.
+    /// Truncates the log at index `next`. The bytes stay counted because they are still on disk.
     pub fn truncate(&mut self, next: u64) {
         for block in &mut self.0 {
             block.last_index = block.last_index.min(next.saturating_sub(1));
         }
     }
 
-    /// Forgets the blocks that end at or before `index`.
+    /// Removes the blocks that end at or before `index`.
     pub fn purge(&mut self, index: u64) {
         self.0.retain(|block| block.last_index > index);
     }

@@ -1,7 +1,8 @@
-//! The one thread that makes the log durable. It takes all that is queued, fsyncs once,
-//! moves the marker, and only then tells those who wait. It also truncates and purges, so
-//! that nothing overtakes anything. After a failed fsync it refuses everything: what the
-//! disk holds is unknown, and trying again can report success for bytes that were dropped.
+//! The thread that makes the log durable. It drains the queue, fsyncs once, updates the marker, and
+//! only then notifies the waiters. It also handles truncation and purges, to keep them in order.
+//!
+//! After a failed fsync it rejects every job: the disk's content is unknown, and a retry could
+//! report success for bytes that were dropped.
 
 use std::{
     io,
@@ -25,7 +26,7 @@ use crate::{
 
 type Done = oneshot::Sender<io::Result<()>>;
 
-/// What the thread is asked to do.
+/// A job for the sync thread.
 pub(super) enum Job {
     /// Entries up to `last` were written to RocksDB: make them durable.
     Append {
@@ -34,7 +35,7 @@ pub(super) enum Job {
     },
     /// Write a vote and make it durable.
     Vote { vote: Vote, done: Done },
-    /// Cut the log after `keep`.
+    /// Truncate the log after `keep`.
     Truncate { keep: Option<LogId>, done: Done },
     /// Make the deletion of the entries up to `upto` durable, and drop their files.
     Purge {
@@ -44,12 +45,12 @@ pub(super) enum Job {
     },
     /// Raise the marker to an entry that the log has lost.
     MarkReverted { acknowledged: LogId, done: Done },
-    /// End.
+    /// Exit the thread.
     Stop,
 }
 
 impl Job {
-    /// Answers without doing it.
+    /// Fails the job without running it.
     pub fn refuse(self, error: impl Fn() -> io::Error) {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(error())),
@@ -64,7 +65,7 @@ impl Job {
     }
 }
 
-/// Shows since when an fsync has been running.
+/// Tracks when the current fsync started.
 #[derive(Default)]
 pub(super) struct Watch(Mutex<Option<Instant>>);
 
@@ -85,11 +86,11 @@ pub(super) struct SyncThread {
     inner: Arc<Inner>,
     marker: Marker,
     queue: mpsc::Receiver<Job>,
-    /// Set by the first failure, and final.
+    /// The first failure. Never cleared.
     failed: Option<String>,
 }
 
-/// What shares one fsync.
+/// The appends and votes that share one fsync.
 #[derive(Default)]
 struct Round {
     appends: Vec<IOFlushed<TypeConfig>>,
@@ -120,7 +121,7 @@ impl SyncThread {
         }
     }
 
-    /// Takes what is queued, up to the first job that can't share an fsync.
+    /// Drains the queue up to the first job that cannot share an fsync.
     fn gather(&self, first: Job) -> (Round, Option<Job>) {
         let mut round = Round::default();
         let mut next = Some(first);
@@ -143,7 +144,7 @@ impl SyncThread {
         (round, None)
     }
 
-    /// One fsync, the marker, then the answers.
+    /// Fsyncs once, updates the marker, and then replies.
     fn finish(&mut self, round: Round) {
         if round.appends.is_empty() && round.votes.is_empty() {
             return;
@@ -178,7 +179,8 @@ impl SyncThread {
             fail::fail_point!("append::after_sync");
         }
         if let Some(vote) = round.vote {
-            // A node's vote in a term must never change: crash tests judge by this line.
+            // A node's vote in a term must never change. Crash tests check this using this log
+            // line.
             tracing::info!(
                 term = vote.leader_id.term,
                 node_id = vote.leader_id.voted_for,
@@ -193,7 +195,7 @@ impl SyncThread {
         Ok(())
     }
 
-    /// The log's fsync first, the marker's after it: the marker claims nothing too early.
+    /// Fsyncs the log before the marker, so that the marker is never ahead.
     fn sync(&mut self, mark: Mark) -> io::Result<()> {
         self.inner.watch.set(Some(Instant::now()));
         let result = self
@@ -233,9 +235,9 @@ impl SyncThread {
         }
     }
 
-    /// Cuts the log's end. The marker is lowered before: a crash in between leaves a log
-    /// that is longer than the marker says, which is fine. The cut itself needs no fsync;
-    /// the write-ahead log keeps its order before the appends that follow.
+    /// Truncates the log. The marker is lowered first, so a crash in between leaves a log that is
+    /// ahead of the marker, which is safe. The truncation needs no fsync, because the write-ahead
+    /// log orders it before later appends.
     fn truncate(&mut self, keep: Option<LogId>) -> io::Result<()> {
         let next = keep.map_or(0, |keep| keep.index() + 1);
         if self
@@ -253,7 +255,7 @@ impl SyncThread {
         }
         let mut batch = WriteBatch::default();
         batch.delete_range(keys::entry(next).as_slice(), keys::ENTRIES_END);
-        // Under the lock, so that no read sees the one without the other.
+        // Hold the lock, so that readers see the database and the cache change together.
         let mut memory = self.inner.memory();
         self.inner
             .db
@@ -265,7 +267,7 @@ impl SyncThread {
 
     /// Completes a purge. One beyond the end of the log (after a snapshot install) moves the marker.
     fn purge(&mut self, upto: LogId, beyond_end: bool) -> io::Result<()> {
-        // Files go for good at once: that they are purged must be durable before.
+        // Deleting files is immediate and permanent, so the purge point must be durable first.
         let mark = self.marker.mark();
         let last = if beyond_end { Some(upto) } else { mark.last };
         self.sync(Mark { last, ..mark })?;
@@ -282,15 +284,15 @@ impl SyncThread {
         Ok(())
     }
 
-    /// Does it unless something failed before; a failure is final.
+    /// Runs `work` unless an earlier job failed. Any failure is permanent.
     fn guarded(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
         if let Some(failure) = &self.failed {
             return Err(io::Error::other(failure.clone()));
         }
         let result = work(self);
         if let Err(error) = &result {
-            tracing::error!(%error, "the log can't be written; this node must restart");
-            self.failed = Some(format!("the log failed before: {error}"));
+            tracing::error!(%error, "failed to write the Raft log; this node must be restarted");
+            self.failed = Some(format!("an earlier log write failed: {error}"));
         }
         result
     }
@@ -304,6 +306,6 @@ fn copy(result: &io::Result<()>) -> io::Result<()> {
 }
 
 fn answer(done: Done, result: io::Result<()>) {
-    // The one who asked may have gone.
+    // The waiter may have been dropped.
     let _ = done.send(result);
 }

@@ -1,4 +1,4 @@
-//! Tests of the log store: what survives a reopen, and what is refused.
+//! Tests of the log store: persistence across reopens, and detection of lost data.
 
 use std::{
     fs::{self, OpenOptions},
@@ -125,7 +125,7 @@ async fn the_marker_follows_what_is_durable() {
     assert_eq!(marker(dir.path()).last, Some(log_id(1, 2)));
     log.purge(log_id(1, 1)).await.unwrap();
     assert_eq!(marker(dir.path()).last, Some(log_id(1, 2)));
-    // A snapshot was installed: the purge point is the end of the log now.
+    // After a snapshot install, the purge point is the end of the log.
     log.purge(log_id(2, 50)).await.unwrap();
     assert_eq!(marker(dir.path()).last, Some(log_id(2, 50)));
     append(&mut log, 2, 51..53).await;
@@ -156,7 +156,7 @@ async fn a_log_that_lost_entries_is_refused() {
             found: Some(4)
         })
     ));
-    // All of it is gone.
+    // The whole log is missing.
     fs::remove_dir_all(&log_dir).unwrap();
     assert!(matches!(
         LogStore::open(dir.path()),
@@ -197,7 +197,7 @@ async fn a_torn_tail_is_cut_and_a_damaged_synced_part_is_refused() {
     let saved = dir.path().join("saved");
     copy_dir(&log_dir, &saved);
 
-    // Bytes that were never fsynced, in any shape.
+    // Various kinds of unsynced garbage.
     for tail in [vec![0; 5000], vec![0xa5; 300], b"\x01".to_vec()] {
         copy_dir(&saved, &log_dir);
         let mut file = OpenOptions::new().append(true).open(&wal).unwrap();
@@ -207,7 +207,7 @@ async fn a_torn_tail_is_cut_and_a_damaged_synced_part_is_refused() {
         assert_eq!(all(&mut log).await.len(), 10);
         log.close();
     }
-    // A flipped bit in what was fsynced: RocksDB cuts there without a word.
+    // A flipped bit in synced data: RocksDB silently truncates there.
     copy_dir(&saved, &log_dir);
     let mut damaged = synced.clone();
     let middle = damaged.len() / 2;

@@ -1,10 +1,8 @@
-//! Replication: one stream of requests to a follower and one of answers back, with many
-//! requests under way.
+//! Pipelined replication: a stream of append requests to a follower, and a stream of responses.
 //!
-//! openraft drops the answers when it is done with a session and then waits for the lock
-//! that its request stream may hold. So the request stream must be gone by then, and not
-//! at some later time when HTTP/2 notices: both ends here share it, and the answers' end
-//! takes it away.
+//! When a session ends, openraft drops the response stream and then waits for a lock that its
+//! request stream may hold. The request stream must therefore be dropped at the same time, not when
+//! HTTP/2 eventually notices. Both ends share it, and dropping the response end removes it.
 
 use std::{
     pin::Pin,
@@ -35,7 +33,7 @@ use crate::{
 
 type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
-/// Opens the stream. What comes back yields one answer for each request, in order.
+/// Opens the append stream. The returned stream yields one response per request, in order.
 pub(super) async fn stream_append<'s, S>(
     network: &'s mut Network,
     input: S,
@@ -44,8 +42,8 @@ pub(super) async fn stream_append<'s, S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    // The pause after a failure is inside of openraft's request stream. To ask for a request
-    // before a connection is what makes a dead peer cost a try each pause, not a busy loop.
+    // openraft's backoff happens inside its request stream. Wait for a request before connecting,
+    // so that an unreachable peer does not cause a busy loop.
     let mut input = input;
     let Some(first) = input.next().await else {
         return Ok(stream::empty().boxed());
@@ -65,7 +63,7 @@ where
     let mut client = network.client(network.append_lane)?;
     let (sent, watch_sent) = watch::channel(0);
     let source = Arc::new(Mutex::new(Some(Source { input, sent })));
-    // From here on the input is dropped with the answers, or when this call fails.
+    // From here on, the input is dropped with the response stream or when this call fails.
     let lease = SourceLease(source.clone());
     let mut request = Request::new(Feed(source));
     if is_heartbeat {
@@ -90,7 +88,7 @@ where
     let answers = stream::unfold(Some(session), |session| async {
         let mut session = session?;
         match session.next().await {
-            // A request that was refused ends the session, as an error does.
+            // A rejected request ends the session, like an error.
             Some(answer @ Ok(Ok(_))) => Some((answer, Some(session))),
             Some(last) => Some((last, None)),
             None => None,
@@ -99,7 +97,7 @@ where
     Ok(answers.boxed())
 }
 
-/// openraft's requests, and how many were handed to the transport.
+/// openraft's request stream, and the number of requests passed to the transport.
 struct Source<S> {
     input: S,
     sent: watch::Sender<u64>,
@@ -111,7 +109,7 @@ fn lock<S>(source: &Shared<S>) -> MutexGuard<'_, Option<Source<S>>> {
     source.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The transport's end.
+/// The transport's end of the shared request stream.
 struct Feed<S>(Shared<S>);
 
 impl<S> Stream for Feed<S>
@@ -140,7 +138,7 @@ where
     }
 }
 
-/// The answers' end: takes the requests away when it is dropped.
+/// Held by the response stream. Drops the shared request stream when it is dropped.
 struct SourceLease<S>(Shared<S>);
 
 impl<S> Drop for SourceLease<S> {
@@ -177,12 +175,12 @@ impl<S> Session<'_, S> {
                 };
             }
             tokio::select! {
-                // In this order: an answer is never put off for a count.
+                // Prefer a response over a change of the sent count.
                 biased;
                 message = self.answers.message() => return self.receive(message),
                 changed = self.sent.changed() => {
                     if changed.is_err() {
-                        // All was sent and answered; the peer ends the stream now.
+                        // Every request has its response, so the peer now closes the stream.
                         let message = tokio::time::timeout(self.stall, self.answers.message());
                         return match message.await {
                             Ok(message) => self.receive(message),
@@ -233,7 +231,7 @@ impl<S> Session<'_, S> {
                 Some(self.check(&answer))
             }
             Ok(None) if *self.sent.borrow() > self.answered => {
-                let status = Status::unavailable("the peer ended the stream before it answered");
+                let status = Status::unavailable("the peer closed the stream before responding");
                 Some(Err(self.network.failed(
                     RPCTypes::AppendEntries,
                     self.stall,

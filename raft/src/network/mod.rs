@@ -1,8 +1,8 @@
-//! openraft's network over gRPC: what this node asks of the others.
+//! The client side of openraft's network, over gRPC.
 //!
-//! Must never answer in a peer's place: whatever keeps a call from its target is an error,
-//! above all for a pre-vote, where a made-up grant would let an isolated node disturb the
-//! cluster.
+//! This module must never fabricate a peer's response. A call that does not reach its target is an
+//! error. This matters most for pre-votes, where a false grant would let an isolated node disrupt
+//! the cluster.
 
 use std::{future::Future, time::Duration};
 
@@ -33,14 +33,14 @@ mod append;
 mod snapshot;
 pub(crate) mod wire;
 
-/// Makes openraft's clients for the other nodes.
+/// Creates openraft's clients for the other nodes.
 #[derive(Clone)]
 pub struct NetworkFactory {
     peers: Peers,
 }
 
 impl NetworkFactory {
-    /// Over the connections of `peers`.
+    /// Creates a factory that uses the connections of `peers`.
     pub fn new(peers: Peers) -> Self {
         Self { peers }
     }
@@ -86,7 +86,7 @@ impl Network {
             .map_err(|e| Unreachable::new(&e))
     }
 
-    /// One call with the deadline that openraft gives it.
+    /// Makes one unary call with openraft's deadline.
     async fn unary<M, R, F>(
         &self,
         action: RPCTypes,
@@ -118,26 +118,25 @@ impl Network {
         }
     }
 
-    /// What a status means to openraft: a network error is tried again at once, an
-    /// unreachable node after a pause.
+    /// Maps a gRPC status to an openraft error. openraft retries a network error immediately, and
+    /// an unreachable node after a backoff.
     fn failed(&self, action: RPCTypes, limit: Duration, status: &Status) -> RPCError<TypeConfig> {
         match status.code() {
             Code::DeadlineExceeded => self.timed_out(action, limit).into(),
             Code::Cancelled | Code::Aborted => NetworkError::new(status).into(),
-            // No connection, a connection that broke, or a node that refuses: none of it
-            // is over at once.
+            // Connection failures and rejections tend to persist, so back off.
             _ => Unreachable::new(status).into(),
         }
     }
 }
 
-/// An answer that can't be understood.
+/// Returns the error for an undecodable response.
 fn malformed(error: &(impl std::error::Error + 'static)) -> RPCError<TypeConfig> {
     Unreachable::new(error).into()
 }
 
 impl NetBackoff<TypeConfig> for Network {
-    /// The pause is an option (`options.rs`), not a property of the transport.
+    /// The backoff is configured in `options.rs`.
     fn backoff(&self) -> Option<Backoff> {
         None
     }

@@ -1,5 +1,5 @@
-//! Sends a snapshot: header, files in chunks, end. Nothing of a file is read before the
-//! transport has room for it, and never on the reactor (`crate::snapshot::export`).
+//! Sends a snapshot as a header, file chunks and an end marker. Files are read only as fast as the
+//! transport accepts them, and never on the async runtime (`crate::snapshot::export`).
 
 use std::{
     future::Future,
@@ -32,8 +32,8 @@ use crate::{
     types::{TypeConfig, Vote},
 };
 
-/// Sends `snapshot` and waits until the target has installed it, or has refused it for a
-/// higher vote.
+/// Sends `snapshot` and waits until the target has installed it, or rejected it because of a higher
+/// vote.
 pub(super) async fn send(
     network: &Network,
     vote: Vote,
@@ -52,7 +52,7 @@ pub(super) async fn send(
     };
     let mut client = network.client(Lane::Snapshot)?;
     let outcome = {
-        // Boxed with its lifetime said, or the compiler can't prove that it is `Send`.
+        // Without the box and explicit lifetime, the compiler cannot prove that this is `Send`.
         let mut call: BoxFuture<'static, Result<Response<internal::SnapshotResponse>, Status>> =
             Box::pin(async move { client.install_snapshot(chunks).await });
         pin_mut!(cancel);
@@ -62,8 +62,7 @@ pub(super) async fn send(
             limit = stalled(watch_progress) => Err(Outcome::Stalled(limit)),
         }
     };
-    // A file that can't be read ends the stream; the target's complaint about that is not
-    // the cause.
+    // A local read error ends the stream early. Report it instead of the target's resulting error.
     let read_error = read_error
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
@@ -106,13 +105,14 @@ fn conclude(
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    /// So many chunks were taken by the transport.
+    /// The transport has taken this many chunks.
     Sending(u64),
-    /// All were; the target installs now.
+    /// All chunks were sent, and the target is installing the snapshot.
     Sent,
 }
 
-/// Returns when nothing has moved for the time that the current phase allows.
+/// Resolves when there has been no progress for the current phase's timeout, and returns that
+/// timeout.
 async fn stalled(mut progress: watch::Receiver<Progress>) -> Duration {
     loop {
         let limit = Duration::from_millis(match *progress.borrow_and_update() {
@@ -124,7 +124,7 @@ async fn stalled(mut progress: watch::Receiver<Progress>) -> Duration {
             () = sleep_until(deadline) => return limit,
             changed = progress.changed() => {
                 if changed.is_err() {
-                    // The transport let go of the stream: the call itself ends soon.
+                    // The transport dropped the stream, so the call will finish soon.
                     sleep_until(deadline).await;
                     return limit;
                 }
@@ -133,7 +133,7 @@ async fn stalled(mut progress: watch::Receiver<Progress>) -> Duration {
     }
 }
 
-/// The exported chunks as the transport takes them.
+/// Wraps the exported chunks to track progress and capture read errors.
 struct Chunks {
     inner: Option<BoxStream<'static, io::Result<SnapshotChunk>>>,
     sent: u64,
@@ -161,7 +161,7 @@ impl Stream for Chunks {
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner) = Some(error);
                 self.inner = None;
-                // The stream ends without its end mark: the target throws it away.
+                // The stream ends without its end marker, so the target discards it.
                 Poll::Ready(None)
             }
             Poll::Ready(None) => {

@@ -1,4 +1,4 @@
-//! The requests and answers of `RaftService` to and from openraft's. Built on `codec`; pure.
+//! Converts `RaftService` requests and responses to and from openraft's types, using `codec`.
 
 use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult,
@@ -70,8 +70,7 @@ pub(crate) fn append_request_to_proto(
     }
 }
 
-/// Besides decoding, makes sure that the entries follow one another without a gap:
-/// openraft takes that for granted.
+/// Decodes an append request and checks that its entries are contiguous, which openraft assumes.
 pub(crate) fn append_request_from_proto(
     rpc: internal::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, CodecError> {
@@ -170,8 +169,7 @@ pub(crate) fn transfer_response_to_proto(
     }
 }
 
-/// A refusal travels as text; openraft uses it for its log alone, so one kind stands for
-/// all.
+/// A rejection is sent as a string. openraft only logs the error, so one variant stands for all.
 pub(crate) fn transfer_response_from_proto(
     response: &internal::TransferLeaderResponse,
     request: &TransferLeaderRequest<TypeConfig>,
@@ -182,7 +180,7 @@ pub(crate) fn transfer_response_from_proto(
     tracing::info!(
         target = request.to_node_id(),
         reason = response.reason,
-        "a node refused a transfer of leadership"
+        "the target node rejected the leadership transfer"
     );
     Err(TransferLeaderError::LogNotFlushed {
         expected: request.last_log_id().copied(),

@@ -1,5 +1,5 @@
-//! Being active: the opening entry, the sequencer behind it, and the end of both. A leader
-//! that was not activated, or whose activation ended, proposes nothing of ours.
+//! Activation of a leader: commits the opening entry, then runs the sequencer. A leader that is not
+//! active proposes no commands.
 
 use std::{
     collections::BTreeSet,
@@ -21,20 +21,20 @@ use crate::{
     types::{LeaderId, NodeId, Revision},
 };
 
-/// How long the opening entry may take to reach a quorum.
+/// Timeout for committing the opening entry.
 const OPENING_WAIT: Duration = Duration::from_secs(5);
-/// How soon a refused opening entry is proposed again.
+/// Delay before a rejected opening entry is proposed again.
 const OPENING_RETRY: Duration = Duration::from_millis(2);
 
 /// One activation of this node.
 pub(crate) struct Active {
     pub(super) term: u64,
-    /// Cluster time at which it began.
+    /// Cluster time of the activation.
     pub(super) since_ms: u64,
     pub(super) sequencer: Sequencer,
 }
 
-/// Why a leader did not become active.
+/// An error from activating a leader.
 #[derive(Debug, thiserror::Error)]
 pub enum ActivateError {
     /// This node is not the leader.
@@ -46,11 +46,11 @@ pub enum ActivateError {
 }
 
 impl Node {
-    /// Makes this leader active: commits its opening entry and starts the sequencer. After
-    /// a sequencer ended, it may be called again in the same term.
+    /// Activates this leader: commits its opening entry and starts the sequencer. May be called
+    /// again in the same term after the sequencer has stopped.
     ///
     /// # Errors
-    /// This node is not the leader, or no quorum took the entry.
+    /// This node is not the leader, or the entry was not committed.
     pub async fn activate(&self) -> Result<(), ActivateError> {
         let core = self.core().ok_or(ActivateError::NotLeader)?;
         let mut last = self.shared.activating.lock().await;
@@ -63,20 +63,20 @@ impl Node {
         }
         self.deactivate();
         if let Some(last) = &*last {
-            // Once it is quiet its entries precede the opening entry in the log, so that
-            // waiting for that one is enough.
+            // Once the old sequencer has quiesced, all its entries precede the opening entry.
+            // Waiting for the opening entry then covers them too.
             last.abandon();
             tokio::time::timeout(OPENING_WAIT, last.quiet())
                 .await
                 .map_err(|_| ActivateError::NotCommitted)?;
         }
-        // After a start nothing may be known of the others' clocks: what ended meanwhile must
-        // not pass for a moment.
+        // After a restart the other clocks may be unknown. Fetch them first, so that tokens and
+        // leases that expired during the downtime are never briefly valid.
         if !self.correct_clock(core) {
             self.ask_peers(core).await;
         }
         if !core.clock.is_known() {
-            // The newest entry says how far cluster time was from the clocks.
+            // The newest entry records cluster time's offset from the wall clocks.
             let last = core.log.last_index();
             let mut applied = core.state.watch_applied();
             let reached = applied.wait_for(|now| now.index >= last);
@@ -104,8 +104,8 @@ impl Node {
                 .ok_or(ActivateError::NotLeader)?;
             match tokio::time::timeout_at(deadline, outcome).await {
                 Ok(true) => break,
-                // Just after an election raft may refuse for a moment. The entry changes
-                // nothing, so that a second one does no harm.
+                // Raft may briefly reject proposals just after an election. The entry has no
+                // effect, so a duplicate is harmless.
                 Ok(false) if core.leadership() == Some(leader) && Instant::now() < deadline => {
                     tokio::time::sleep(OPENING_RETRY).await;
                 }
@@ -135,8 +135,8 @@ impl Node {
         Ok(())
     }
 
-    /// Whether this node is active now: the leader of a term it was activated in, not
-    /// handing over, with a working disk, and heard by a quorum lately.
+    /// Returns whether this node is active: it leads the term it was activated in, is not
+    /// transferring leadership, has a working disk, and was recently acknowledged by a quorum.
     pub fn is_active(&self) -> bool {
         let Some(core) = self.core() else {
             return false;
@@ -154,7 +154,7 @@ impl Node {
             && core.heard_by_quorum(self.shared.config.timing.lease() * 2)
     }
 
-    /// Resolves when the current activation has ended; at once if there is none.
+    /// Resolves when the current activation ends, or immediately if there is none.
     pub async fn inactive(&self) {
         let active = self.shared.active.load_full();
         if let Some(active) = active {
@@ -168,8 +168,8 @@ impl Node {
         }
     }
 
-    /// Commits a transaction on the active node: returns when it is applied here. After a
-    /// conflict it returns when the change is applied, so that a new view shows it.
+    /// Commits a transaction on the active node and waits until it is applied locally. On a
+    /// conflict, waits until the conflicting write is applied, so that a new view includes it.
     ///
     /// # Errors
     /// See [`SubmitError`].
@@ -202,7 +202,8 @@ impl Node {
         }
     }
 
-    /// Waits until what conflicted can be read. On a leader that lost its quorum it never can.
+    /// Waits until the conflicting write is applied, and returns the error for the submitter. Gives
+    /// up if the leader loses its quorum, because the write would never be applied.
     pub(super) async fn conflicted(
         &self,
         core: &Core,
@@ -222,7 +223,7 @@ impl Node {
 }
 
 impl Core {
-    /// The committed leadership of this node, if it leads.
+    /// Returns this node's committed leader ID, if it is the leader.
     pub(super) fn leadership(&self) -> Option<LeaderId> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -232,8 +233,8 @@ impl Core {
         .then(|| metrics.vote.leader_id().to_committed())
     }
 
-    /// Whether a quorum has acknowledged this leader within `age`. A single voter is its own
-    /// quorum, and nobody acknowledges it.
+    /// Returns whether a quorum has acknowledged this leader within `age`. A single voter is its
+    /// own quorum and gets no acknowledgements.
     pub(super) fn heard_by_quorum(&self, age: Duration) -> bool {
         if self.is_single_voter() {
             return true;
@@ -251,7 +252,7 @@ impl Core {
         stored.membership().voter_ids().collect()
     }
 
-    /// Whether this node is the only voter.
+    /// Returns whether this node is the only voter.
     pub(super) fn is_single_voter(&self) -> bool {
         self.voters().into_iter().eq([self.identity.node_id])
     }

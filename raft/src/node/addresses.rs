@@ -1,6 +1,7 @@
-//! Members that move. Who a member is, its key says; where it is, it tells those whom it reaches, and
-//! the leader writes that into the membership. When no member reaches another one (all have moved at
-//! once), they look for each other at the configured addresses: for that nothing has to be committed.
+//! Handles members whose address changes. A member is identified by its key and announces its
+//! address to the peers that it reaches; the leader then writes the address to the membership. If
+//! all members move at once, they find each other through the configured addresses, which needs no
+//! commit.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,7 +17,7 @@ use crate::{
 };
 
 impl Node {
-    /// Looks for members that don't answer at the configured addresses.
+    /// Searches the configured addresses while any member is unreachable.
     pub(super) async fn look_for_members(self) {
         let Some(core) = self.core() else { return };
         let seeds = &self.shared.config.seeds;
@@ -36,7 +37,7 @@ impl Node {
         others.any(|id| id != core.identity.node_id && self.recent_sample(core, id).is_none())
     }
 
-    /// A member with the addresses that it has now, as far as it says so itself.
+    /// Returns `listed` with the addresses that the member most recently reported.
     pub(super) fn member_now(&self, core: &Core, id: NodeId, listed: &Member) -> Member {
         let (peer_address, api_address) = if id == core.identity.node_id {
             let config = &self.shared.config;
@@ -57,8 +58,7 @@ impl Node {
         }
     }
 
-    /// The leader's part: writes the addresses of members that have moved into the membership.
-    /// `false` if there was nothing to write.
+    /// On the leader, writes changed addresses to the membership. Returns `false` if none changed.
     pub(super) async fn list_moved(&self, core: &Core, membership: &Membership) -> bool {
         let moved: BTreeMap<NodeId, Member> = membership
             .nodes()
@@ -70,11 +70,12 @@ impl Node {
             return false;
         }
         let ids: Vec<NodeId> = moved.keys().copied().collect();
-        // Keys stay what they are, and by them nodes know each other: this can't split the cluster.
+        // Nodes identify each other by key, and keys do not change, so this cannot split the
+        // cluster.
         let change = ChangeMembers::SetNodes(moved);
         match core.raft.change_membership(change, false).await {
-            Ok(_) => tracing::info!(nodes = ?ids, "the membership has the new addresses"),
-            Err(error) => tracing::warn!(%error, "the new addresses could not be written"),
+            Ok(_) => tracing::info!(nodes = ?ids, "updated member addresses"),
+            Err(error) => tracing::warn!(%error, "failed to update member addresses"),
         }
         true
     }

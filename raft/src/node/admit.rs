@@ -1,5 +1,5 @@
-//! Letting a node in: its proof is judged on the leader, its id is allocated by the log, and
-//! it begins as a learner. Other members pass the call on, once.
+//! Admits joining nodes. The leader verifies the credentials, allocates an ID through the log, and
+//! adds the node as a learner. Other members forward the call to the leader, once.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -27,12 +27,12 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// The raft crate's own records in the state (see the data folder's layout).
+/// State key of the last allocated node ID, under this crate's key tag.
 const LAST_NODE_ID: &[u8] = b"\x01n";
 const CONFLICT_RETRIES: usize = 16;
 
 impl Node {
-    /// Lets a node in: on the leader, else passed on to it once.
+    /// Admits a node if this node is the leader, and otherwise forwards the request.
     pub(super) async fn admit(
         &self,
         peer_key: Bytes,
@@ -41,10 +41,10 @@ impl Node {
     ) -> Result<wire::JoinResponse, Status> {
         let core = self
             .core()
-            .ok_or_else(|| Status::unavailable("this node belongs to no cluster yet"))?;
+            .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         let forwarded = !request.forwarded_public_key.is_empty();
         if forwarded && from_member.is_none() {
-            return Err(Status::permission_denied("only members pass a join on"));
+            return Err(Status::permission_denied("only members may forward a join request"));
         }
         if core.leadership().is_none() {
             if forwarded {
@@ -54,7 +54,7 @@ impl Node {
         }
         if request.format > FORMAT {
             return Err(Status::failed_precondition(format!(
-                "the new node speaks format {}, this cluster {FORMAT}",
+                "the joining node uses peer protocol version {}, but this cluster uses {FORMAT}",
                 request.format
             )));
         }
@@ -64,8 +64,8 @@ impl Node {
             peer_key
         };
         let member = joining_member(&request, public_key)?;
-        // Who has no good proof isn't told which names there are, and who is refused for its name can
-        // use its join token again.
+        // Check the credentials before the name, so that unauthenticated callers cannot discover
+        // member names. Do not use up the token yet, so that it still works after a name conflict.
         let token = match &request.proof {
             Some(Proof::JoinToken(secret)) => {
                 let token = token_key(secret);
@@ -78,7 +78,7 @@ impl Node {
                 gate.verify(&member.public_key, proof, now_ms)?;
                 None
             }
-            None => return Err(Status::invalid_argument("no proof was given")),
+            None => return Err(Status::invalid_argument("the join request has no credentials")),
         };
         check_joining_node(core, &request)?;
         self.check_name(core, &member).await?;
@@ -86,12 +86,12 @@ impl Node {
         let _alone = self.shared.membership.lock().await;
         // The version may have been raised while this call waited for the lock.
         check_joining_node(core, &request)?;
-        // As it says now: the same node may have asked before, at another address.
+        // Store the current addresses: the node may have joined earlier from another address.
         let change = ChangeMembers::SetNodes(BTreeMap::from([(id, member.clone())]));
         core.raft
             .change_membership(change, false)
             .await
-            .map_err(|error| Status::unavailable(format!("adding the node: {error}")))?;
+            .map_err(|error| Status::unavailable(format!("failed to add the node: {error}")))?;
         if let Some(Proof::Challenge(proof)) = &request.proof {
             self.shared.gate.admitted(&member, proof);
         }
@@ -120,7 +120,7 @@ impl Node {
                     &membership_bytes(&membership),
                     core.clock.now_ms(),
                 )
-                .ok_or_else(|| Status::unavailable("this node was sealed meanwhile"))?,
+                .ok_or_else(|| Status::unavailable("this node was sealed during the join"))?,
             _ => Bytes::new(),
         };
         Ok(wire::JoinResponse {
@@ -151,11 +151,11 @@ impl Node {
         Ok(joined.into_inner())
     }
 
-    /// Allocates an id for a new node, once for each token and key, or proof and key.
+    /// Allocates an ID for a new node. A retry with the same credentials and key gets the same ID.
     async fn allocate(&self, member: &Member, token: Option<Bytes>) -> Result<NodeId, Status> {
         let core = self
             .core()
-            .ok_or_else(|| Status::unavailable("no cluster"))?;
+            .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         let deadline = Instant::now() + EXCHANGE_WAIT;
         for _ in 0..CONFLICT_RETRIES {
             let (txn, id) = self.plan_allocation(core, &view_of(core)?, member, token.as_ref())?;
@@ -167,11 +167,12 @@ impl Node {
             }
         }
         Err(Status::unavailable(
-            "too many nodes join at once; try again",
+            "too many nodes are joining at once; try again",
         ))
     }
 
-    /// What allocates an id, if that isn't done yet. Refuses a token that isn't good.
+    /// Returns the node's ID and, unless it is already allocated, the transaction that allocates
+    /// it. Rejects an invalid token.
     fn plan_allocation(
         &self,
         core: &Core,
@@ -183,8 +184,8 @@ impl Node {
         let metrics = core.raft.metrics();
         let stored = Arc::clone(&metrics.borrow_watched().membership_config);
         let mut known = stored.membership().nodes();
-        // The same key again: the first answer was lost on its way. A voter's id is never given
-        // again: a node that lost its log must not vote as the one that had it.
+        // A known key means a retry after a lost response. A voter's ID is never handed out again,
+        // because a node that lost its log must not vote under its old ID.
         let is_voter = |id: NodeId| stored.membership().voter_ids().any(|voter| voter == id);
         if token.is_none()
             && let Some((id, _)) = known.find(|(_, known)| known.public_key == member.public_key)
@@ -243,7 +244,7 @@ fn view_of(core: &Core) -> Result<View, Status> {
     view.map_err(|error| Status::unavailable(error.to_string()))
 }
 
-/// One answer for unknown, used and ended tokens.
+/// Returns the single error used for unknown, used and expired tokens.
 fn bad_token() -> Status {
     Status::permission_denied("the join token is unknown, used or expired")
 }
@@ -261,7 +262,8 @@ fn joining_member(request: &wire::JoinRequest, public_key: Bytes) -> Result<Memb
             Ok(())
         } else {
             Err(Status::invalid_argument(format!(
-                "{what}: 1 to {NODE_ADDRESS_BYTES_MAX} printable ASCII characters without spaces"
+                "{what} must be 1 to {NODE_ADDRESS_BYTES_MAX} printable ASCII characters \
+                 without spaces"
             )))
         }
     };
@@ -293,7 +295,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(20);
 
-    /// A node that is a cluster of its own, and active.
+    /// Starts an active single-node cluster.
     async fn alone(dir: &std::path::Path) -> Node {
         let config = NodeConfig {
             data_dir: dir.to_owned(),
@@ -321,7 +323,7 @@ mod tests {
         node
     }
 
-    /// Asks to be let in; the answer is the id.
+    /// Sends a join request and returns the allocated ID.
     async fn join(node: &Node, name: &str, key: &'static str, secret: &[u8]) -> Result<u64, Code> {
         let request = wire::JoinRequest {
             format: FORMAT,
@@ -346,12 +348,13 @@ mod tests {
         let minted = node.mint_join_token(SOON, Instant::now() + SOON).await;
         let secret = JoinToken::decode(&minted.unwrap()).unwrap().secret;
         let secret = secret.as_slice();
-        // A stranger isn't told that there is such a name.
+        // An unauthenticated caller does not learn that the name is taken.
         let refused = join(&node, "alone", "a", b"made up").await;
         assert_eq!(refused, Err(Code::PermissionDenied));
         let refused = join(&node, "alone", "a", secret).await;
         assert_eq!(refused, Err(Code::AlreadyExists));
-        // With another key, as from an emptied data folder: a token lets its first key in any time.
+        // Use another key, as an emptied data directory would: a token always readmits its first
+        // key.
         assert_eq!(join(&node, "other", "b", secret).await, Ok(2));
         let refused = join(&node, "third", "c", secret).await;
         assert_eq!(refused, Err(Code::PermissionDenied));

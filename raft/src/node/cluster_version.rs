@@ -30,7 +30,7 @@ pub struct RaisedVersion {
     pub unconfirmed: Vec<String>,
 }
 
-/// Why the cluster version was not raised.
+/// An error from raising the cluster version.
 #[derive(Debug, thiserror::Error)]
 pub enum RaiseError {
     /// Some members are unreachable or run an older release; one sentence for each.

@@ -1,9 +1,9 @@
 //! Detects two processes that run from copies of one data directory. They share an identity, so
-//! together they could vote twice and would take turns at the member's address.
+//! together they could vote twice, and peers would alternate between their addresses.
 //!
-//! A process that learns of another address for its own key asks for the status there. If another
-//! process responds that started earlier, this one stops: the earlier one has the current log. A node
-//! that was only moved or renamed finds no other process.
+//! A process that learns of another address for its own key requests the status there. If an older
+//! process responds, this one stops, because the older one has the current log. A node that was
+//! only moved or renamed finds no other process.
 
 use std::{
     collections::BTreeSet,

@@ -1,6 +1,6 @@
-//! What a node does without being asked: follow leadership and membership, ask its peers
-//! how they are, keep cluster time right, make snapshots, stand for election when it may,
-//! bring learners in, and let go of leadership that it can't use.
+//! A node's background tasks: tracking leadership and membership, polling peers, correcting cluster
+//! time, triggering snapshots and elections, promoting learners, and giving up leadership that the
+//! node cannot use.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -20,23 +20,23 @@ use crate::{
     types::NodeId,
 };
 
-/// How often peers are asked how they are.
+/// Interval between peer status polls.
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
-/// How long a peer may take to say it.
+/// Timeout of a peer status request.
 const POLL_WAIT: Duration = Duration::from_secs(1);
-/// How often the other duties are looked at.
+/// Interval of the remaining periodic tasks.
 pub(super) const TICK: Duration = Duration::from_millis(100);
-/// The first voter stands this long after the lease of a dead leader has expired.
+/// The first voter stands for election this long after a dead leader's lease has expired.
 const STAND_FIRST: Duration = Duration::from_millis(30);
 /// The other voters follow at this interval, which must exceed the one-way latency.
 const STAND_APART: Duration = Duration::from_millis(100);
-/// How long one change of membership may take before it is looked at again.
+/// Timeout for one membership change, after which it is re-evaluated.
 const MEMBERSHIP_WAIT: Duration = Duration::from_secs(10);
-/// A leader with a wrong clock yields at most so often.
+/// Minimum interval between leadership transfers caused by clock skew.
 const YIELD_EVERY: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// Starts the duties; they end with the node.
+    /// Spawns the background tasks. They stop with the node.
     pub(super) fn start_duties(&self) {
         let tasks: [fn(Node) -> futures_util::future::BoxFuture<'static, ()>; 10] = [
             |node| Box::pin(async move { node.send_heartbeats().await }),
@@ -57,12 +57,12 @@ impl Node {
         }
     }
 
-    /// Who may speak to this node: the members that raft knows.
+    /// Updates the keys trusted on the peer port from Raft's membership.
     pub(super) fn trust_members(&self) {
         let Some(core) = self.core() else { return };
         let metrics = core.raft.server_metrics();
         let stored = metrics.borrow_watched().membership_config.clone();
-        // A node that has just joined knows no members until its log does.
+        // A node that has just joined has no membership until its log receives one.
         if stored.membership().nodes().next().is_some() {
             self.shared.peers.follow(&stored);
         }
@@ -92,9 +92,9 @@ impl Node {
                 changed
             });
             if metrics.changed().await.is_err() {
-                // When the node is told to end, it ends both, in any order.
+                // During shutdown, Raft may stop before this task does.
                 if !self.shared.stop.is_cancelled() {
-                    tracing::error!("raft has stopped: this node must restart");
+                    tracing::error!("Raft has stopped; this node must be restarted");
                 }
                 self.deactivate();
                 self.shared.stop.cancel();
@@ -103,10 +103,10 @@ impl Node {
         }
     }
 
-    /// A connection that closes tells that its process died long before a timeout does. The
-    /// lease that was promised to the leader still holds; what is saved is the random part
-    /// of the wait for an election. Voters stand one after the other, so that they don't
-    /// split the votes.
+    /// Starts an election early when the leader's connection closes, which reveals a dead process
+    /// well before a timeout. The lease promised to the leader is still honored; only the random
+    /// part of the election timeout is skipped. Voters stand one after another to avoid a split
+    /// vote.
     async fn follow_connections(self) {
         let Some(core) = self.core() else { return };
         let mut disconnects = self.shared.peers.disconnects();
@@ -150,7 +150,7 @@ impl Node {
         }
     }
 
-    /// Entries carry cluster time: never be behind it.
+    /// Keeps the clock at or ahead of the time in applied entries.
     async fn follow_time(self) {
         let Some(core) = self.core() else { return };
         let mut applied = core.state.watch_applied();
@@ -173,7 +173,7 @@ impl Node {
         }
     }
 
-    /// Asks all peers how they are, and corrects the clock by what they say.
+    /// Polls every peer's status, and corrects the clock from the responses.
     pub(super) async fn ask_peers(&self, core: &Core) {
         let members: Vec<NodeId> = {
             let metrics = core.raft.server_metrics();
@@ -196,8 +196,8 @@ impl Node {
         let removed = answers
             .iter()
             .any(|answer| answer.as_ref().is_err_and(says_removed));
-        // One that went on alone (`recover`) knows nobody else: a leader with a quorum that still counts
-        // this node in outweighs it.
+        // A node that ran `recover` reports everyone else as removed. Ignore that if a leader with
+        // a quorum still counts this node as a member.
         let is_counted = self.leads_quorum()
             || answers
                 .iter()
@@ -214,7 +214,7 @@ impl Node {
             peer_address: self.shared.config.peer_address.clone(),
         };
         let answer = timeout(POLL_WAIT, client.status(request)).await;
-        let answer = answer.map_err(|_| Status::deadline_exceeded("no answer"))??;
+        let answer = answer.map_err(|_| Status::deadline_exceeded("the peer did not respond"))??;
         let answer = answer.into_inner();
         self.shared.peers.hear_of(&answer.found);
         Ok(PeerSample {
@@ -234,8 +234,8 @@ impl Node {
         })
     }
 
-    /// Corrects cluster time by what is known of the voters' clocks.
-    /// Whether enough of them were known.
+    /// Corrects cluster time from the voters' known wall clocks. Returns whether a majority was
+    /// known.
     pub(super) fn correct_clock(&self, core: &Core) -> bool {
         let own = core.identity.node_id;
         let voters = core.voters();
@@ -267,7 +267,7 @@ impl Node {
                 self.snapshot().await;
             }
             self.purge_by_size(core).await;
-            // What is heard is noted while its leader is known.
+            // Record the quorum's status while the leader is still known.
             self.quorum();
             if self.leader_lives(core) {
                 leaderless_since = Instant::now();
@@ -279,7 +279,7 @@ impl Node {
                 continue;
             }
             if !self.shared.unsealed.load(Ordering::Acquire) {
-                // It can't be active: let an unsealed voter lead.
+                // A sealed leader cannot become active, so transfer to an unsealed voter.
                 let _ = self.hand_over(None).await;
                 continue;
             }
@@ -288,7 +288,8 @@ impl Node {
                 yielded = Some(Instant::now());
                 tracing::warn!(
                     skew_ms = core.clock.skew_ms(),
-                    "this node's clock is far from the others': giving up leadership"
+                    "this node's clock differs too much from the other voters' clocks; \
+                     giving up leadership"
                 );
                 let _ = self.hand_over(None).await;
                 continue;
@@ -320,8 +321,8 @@ impl Node {
             || vote_sync.is_some_and(|(at, took)| at.elapsed() < took.min(lease) * 2)
     }
 
-    /// Whether this node may stand for election by itself: unsealed, and past the lease that
-    /// a restart forgot (a single voter promised nothing).
+    /// Returns whether this node may stand for election. It must be unsealed and, unless it is the
+    /// only voter, must have waited out any lease that it promised before a restart.
     fn may_stand(&self, core: &Core) -> bool {
         let quiet = core.started.elapsed() <= self.shared.config.timing.lease();
         self.shared.unsealed.load(Ordering::Acquire)
@@ -330,7 +331,7 @@ impl Node {
             && (core.is_single_voter() || !(quiet || self.defers_election(core)))
     }
 
-    /// Tells raft whether it may stand.
+    /// Enables or disables Raft's elections.
     pub(super) fn stand_if_allowed(&self) {
         let Some(core) = self.core() else { return };
         // A single voter applies the end of its log only once it leads. It must stand even while
@@ -340,7 +341,7 @@ impl Node {
         core.raft.runtime_config().elect(allowed);
     }
 
-    /// Returns whether there is a leader that responds and still leads. Raft goes on naming one that
+    /// Returns whether the leader responds and still leads. Raft keeps reporting a leader that has
     /// died or stepped down.
     pub(super) fn leader_lives(&self, core: &Core) -> bool {
         let leader = core.raft.server_metrics().borrow_watched().current_leader;
@@ -350,13 +351,13 @@ impl Node {
         })
     }
 
-    /// A sealed voter stands only when nobody else has for long: it may hold the longest
-    /// log. (A sealed single node simply waits.)
+    /// Makes a sealed voter stand after a long time without a leader, since it may have the most
+    /// up-to-date log. A sealed single voter just waits.
     async fn stand_as_last_resort(&self, core: &Core) {
         let votes = core.voters().contains(&core.identity.node_id);
         let sealed = !self.shared.unsealed.load(Ordering::Acquire);
         if votes && sealed && !core.is_single_voter() && !self.defers_election(core) {
-            tracing::info!("no leader for long: standing for election although sealed");
+            tracing::info!("no leader has been elected; standing for election although this node is sealed");
             let _ = core.raft.trigger().elect(true).await;
         }
     }

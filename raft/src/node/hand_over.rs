@@ -1,6 +1,6 @@
-//! Planned changes of leadership. openraft never clears a transfer whose target is dead or behind,
-//! and the leader serves nothing meanwhile. So each candidate gets a bounded time, and the leader
-//! steps down if none takes over.
+//! Planned leadership transfers. openraft never cancels a transfer whose target is dead or behind,
+//! and the leader serves nothing in the meantime. Each candidate therefore gets a limited time, and
+//! the leader steps down if none takes over.
 
 use std::{cmp::Reverse, sync::atomic::Ordering, time::Duration};
 
@@ -10,36 +10,36 @@ use tokio::time::timeout;
 use super::{Core, Node};
 use crate::types::{LeaderId, LogId, NodeId, Vote};
 
-/// Why leadership was not handed over.
+/// An error from transferring leadership.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HandOverError {
-    /// This node does not lead.
+    /// This node is not the leader.
     #[error("this node is not the leader")]
     NotLeader,
     /// No other voter is unsealed, reachable and able to catch up.
     #[error("no other voter is unsealed and caught up")]
     NoTarget,
-    /// Another hand-over is under way.
-    #[error("a hand-over is already under way")]
+    /// Another transfer is in progress.
+    #[error("a leadership transfer is already in progress")]
     Busy,
-    /// No candidate took over. Leadership is open: the next election decides.
+    /// No candidate took over. This node stepped down, and an election decides.
     #[error("no candidate took over in time")]
     Failed,
 }
 
-/// How long entries in flight are waited for.
+/// Timeout for in-flight entries to commit.
 const DRAIN_WAIT: Duration = Duration::from_secs(2);
-/// How long a target may take to catch up once nothing new is proposed.
+/// Timeout for a target to catch up after proposals have stopped.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Hands leadership to `target`, or to the best candidate. Nothing acknowledged is lost,
-    /// and what is queued here is refused as not applied, so that it can be sent on.
+    /// Transfers leadership to `target`, or to the best candidate. No acknowledged write is lost.
+    /// Queued transactions are rejected as not applied, so they can be forwarded to the new leader.
     ///
     /// # Errors
     /// See [`HandOverError`].
     pub async fn hand_over(&self, target: Option<NodeId>) -> Result<NodeId, HandOverError> {
-        // A task of its own: a caller that goes must not leave a transfer half done.
+        // Spawn a task, so that a cancelled caller does not leave the transfer half done.
         let node = self.clone();
         let task = tokio::spawn(async move { node.hand_over_now(target).await });
         task.await.unwrap_or(Err(HandOverError::Failed))
@@ -49,7 +49,7 @@ impl Node {
         let core = self.core().ok_or(HandOverError::NotLeader)?;
         let leadership = core.leadership().ok_or(HandOverError::NotLeader)?;
         if self.candidates(core, target).is_empty() {
-            // A member that has just come may not have been asked yet.
+            // A new member may not have been polled yet.
             self.ask_peers(core).await;
             if self.candidates(core, target).is_empty() {
                 return Err(HandOverError::NoTarget);
@@ -77,7 +77,7 @@ impl Node {
             if !self.catch_up(core, candidate).await {
                 continue;
             }
-            tracing::info!(to = candidate, "handing over leadership");
+            tracing::info!(to = candidate, "transferring leadership");
             if core
                 .raft
                 .trigger()
@@ -90,7 +90,7 @@ impl Node {
             if self.leadership_left(core, leadership).await {
                 return Ok(candidate);
             }
-            tracing::warn!(to = candidate, "the hand-over's target did not take over");
+            tracing::warn!(to = candidate, "the leadership transfer's target did not take over");
             outcome = HandOverError::Failed;
         }
         if outcome == HandOverError::Failed {
@@ -116,7 +116,7 @@ impl Node {
         let _ = timeout(self.shared.config.timing.lease(), core.raft.vote(request)).await;
     }
 
-    /// Unsealed voters that answered lately, the most caught up first.
+    /// Returns the unsealed voters that responded recently, most up to date first.
     pub(super) fn candidates(&self, core: &Core, target: Option<NodeId>) -> Vec<NodeId> {
         let metrics = core.raft.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
@@ -132,7 +132,7 @@ impl Node {
         candidates.into_iter().map(|(id, _)| id).collect()
     }
 
-    /// Waits until `candidate` has all of the log that this leader has.
+    /// Waits until `candidate` has replicated this leader's whole log.
     async fn catch_up(&self, core: &Core, candidate: NodeId) -> bool {
         let wait = core.raft.wait(Some(CATCH_UP_WAIT));
         let caught_up = wait.metrics(
@@ -143,7 +143,7 @@ impl Node {
                     .and_then(|all| all.get(&candidate).cloned().flatten());
                 matched.map(|id| id.index()) >= now.last_log_index
             },
-            "the hand-over's target catches up",
+            "the transfer target catches up",
         );
         caught_up.await.is_ok()
     }

@@ -1,7 +1,7 @@
-//! How a node comes into a cluster: by a short-lived token that an operator minted, or by
-//! proving that its operator holds the unseal quorum. Ids are allocated by the log, so no
-//! id is ever used twice; a node that comes back empty under the same name replaces its
-//! old id (`duties` does that once it has caught up).
+//! The joining node's side of a join. It presents a short-lived join token, or answers a challenge
+//! to prove that it has a quorum of unseal shares. IDs are allocated through the log and never
+//! reused. A wiped node that rejoins under the same name replaces its old ID once it has caught up
+//! (see `membership`).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -22,25 +22,26 @@ use crate::{
     types::{Member, NodeId},
 };
 
-/// The layer above, asked about the quorum proof. A sealed node can't answer.
+/// The cluster's side of the join challenge, implemented by the application layer. It requires an
+/// unsealed node.
 #[async_trait]
 pub trait JoinGate: Send + Sync + 'static {
-    /// A fresh challenge for the holder of `public_key`, stateless.
+    /// Creates a stateless challenge for the holder of `public_key`.
     ///
     /// # Errors
-    /// This node is sealed, or the cluster lets nobody in by such a proof.
+    /// This node is sealed, or the cluster does not allow joining by challenge.
     async fn challenge(&self, public_key: &[u8], now_ms: u64) -> Result<Bytes, Status>;
-    /// Whether the answer opens the challenge, which this cluster gave to `public_key`.
+    /// Verifies the answer to a challenge that this cluster issued to `public_key`.
     ///
     /// # Errors
-    /// It doesn't, or the cluster lets nobody in by such a proof.
+    /// The answer is wrong, or the cluster does not allow joining by challenge.
     fn verify(
         &self,
         public_key: &[u8],
         proof: &wire::ChallengeProof,
         now_ms: u64,
     ) -> Result<(), Status>;
-    /// Proof to the new node that this cluster knows the quorum, too; `None` while sealed.
+    /// Returns proof for the new node that this cluster holds the same key, or `None` while sealed.
     fn prove(
         &self,
         proof: &wire::ChallengeProof,
@@ -48,16 +49,17 @@ pub trait JoinGate: Send + Sync + 'static {
         membership: &[u8],
         now_ms: u64,
     ) -> Option<Bytes>;
-    /// A node was let in by this proof.
+    /// Called after a node was admitted with this proof.
     fn admitted(&self, _member: &Member, _proof: &wire::ChallengeProof) {}
 }
 
-/// Lets nobody in by the quorum proof, but by join tokens: for a store without keys.
+/// A gate that rejects challenges, so that nodes can join only by token. For a store without
+/// barrier keys.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TokensOnly;
 
 fn tokens_only() -> Status {
-    Status::failed_precondition("this cluster lets nodes in by a join token alone")
+    Status::failed_precondition("this cluster requires a join token")
 }
 
 #[async_trait]
@@ -86,19 +88,20 @@ impl JoinGate for TokensOnly {
     }
 }
 
-/// The joining side of the quorum proof. One exchange at a time.
+/// The joining node's side of the challenge. Handles one exchange at a time.
 #[async_trait]
 pub trait ChallengeSolver: Send + Sync + 'static {
-    /// Opens the challenge.
+    /// Computes the answer to a challenge.
     ///
     /// # Errors
-    /// [`JoinError::WrongQuorum`] if the shares don't fit this cluster, [`JoinError::Provider`].
+    /// [`JoinError::WrongQuorum`] if the shares belong to another cluster, or
+    /// [`JoinError::Provider`].
     async fn solve(&self, public_key: &[u8], challenge: &[u8]) -> Result<Bytes, JoinError>;
-    /// Whether the cluster's proof is right.
+    /// Returns whether the cluster's proof is valid.
     fn check(&self, answer: &[u8], cluster_id: &[u8; 16], membership: &[u8], proof: &[u8]) -> bool;
 }
 
-/// What a new node shows.
+/// The credential that a joining node presents.
 #[derive(Clone)]
 pub enum JoinCredential {
     /// A join token.
@@ -107,34 +110,34 @@ pub enum JoinCredential {
     Quorum(Arc<dyn ChallengeSolver>),
 }
 
-/// Why a node did not join.
+/// An error from joining a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// It belongs to a cluster already.
+    /// The node already belongs to a cluster.
     #[error("this node already belongs to a cluster")]
     Initialized,
-    /// The token isn't one.
-    #[error("this is not a join token")]
+    /// The join token is malformed.
+    #[error("malformed join token")]
     Malformed,
-    /// No address of the cluster answered.
+    /// No address responded.
     #[error("no member could be reached: {0}")]
     Unreachable(String),
-    /// The cluster said no.
-    #[error("the cluster refused: {0}")]
+    /// The cluster rejected the join.
+    #[error("the cluster rejected the join: {0}")]
     Refused(String),
-    /// The shares don't fit the cluster, or the cluster doesn't know them.
-    #[error("the shares do not fit this cluster")]
+    /// The shares do not match the cluster, or the cluster's proof is invalid.
+    #[error("the unseal shares do not match this cluster")]
     WrongQuorum,
-    /// The provider that opens nodes doesn't open what the cluster's has sealed.
+    /// The seal provider failed to decrypt the cluster's challenge.
     #[error("{0}")]
     Provider(String),
-    /// The node could not start with what it was given.
+    /// The node failed to start with its new identity.
     #[error(transparent)]
     Start(#[from] StartError),
 }
 
 impl JoinError {
-    /// Of the errors of several addresses, the last one that says more than that nobody is there.
+    /// Returns the more informative of two errors: the later one, unless it is only `Unreachable`.
     fn or_telling(self, next: Self) -> Self {
         match (&self, &next) {
             (Self::Unreachable(_), _) => next,
@@ -144,14 +147,14 @@ impl JoinError {
     }
 }
 
-/// Who was a member when this node joined, an encoded `Membership`.
+/// File with the encoded `Membership` at the time this node joined.
 pub(crate) const FIRST_MEMBERS_FILE: &str = "first-members";
-/// How long one exchange with a member may take.
+/// Timeout of one call to a member.
 pub(super) const EXCHANGE_WAIT: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Joins a cluster through any of `addresses` (peer addresses, `host:port`), and starts
-    /// raft. Call again if no member could be reached.
+    /// Joins a cluster through any of the peer `addresses` (`host:port`), and starts Raft. Can be
+    /// retried if no member was reachable.
     ///
     /// # Errors
     /// See [`JoinError`].
@@ -175,7 +178,7 @@ impl Node {
         Err(last)
     }
 
-    /// Asks the members at `addresses` for a challenge, without answering it.
+    /// Requests a challenge from the members at `addresses`, without solving it.
     ///
     /// # Errors
     /// See [`JoinError`].
@@ -253,7 +256,7 @@ impl Node {
         if let Some(token) = &token
             && joined.cluster_id != token.cluster_id.as_slice()
         {
-            return Err(JoinError::Refused("it is another cluster".to_owned()));
+            return Err(JoinError::Refused("the cluster ID does not match the join token".to_owned()));
         }
         if let (JoinCredential::Quorum(solver), Some(answer)) = (credential, answer) {
             let cluster_id = cluster_id(&joined)?;
@@ -266,7 +269,7 @@ impl Node {
         Ok(joined)
     }
 
-    /// Takes on the identity that the cluster gave, and starts raft with it.
+    /// Stores the identity that the cluster assigned, and starts Raft with it.
     async fn adopt(&self, joined: wire::JoinResponse) -> Result<(), JoinError> {
         let members = members_of(&joined.membership.clone().unwrap_or_default());
         let identity = NodeIdentity {
@@ -274,12 +277,13 @@ impl Node {
             node_id: joined.node_id,
             name: self.shared.config.name.clone(),
         };
-        // Its own log knows no members yet; these are who may speak to it, after a restart too.
+        // The log has no membership yet. Persist the members, so that they are still trusted after
+        // a restart.
         let dir = &self.shared.config.data_dir;
         let membership = joined.membership.clone().unwrap_or_default();
         files::replace_file(&dir.join(FIRST_MEMBERS_FILE), &membership.encode_to_vec()).map_err(
             |source| StartError::Io {
-                what: "keeping the members that the cluster named".to_owned(),
+                what: "failed to store the initial membership".to_owned(),
                 source,
             },
         )?;
@@ -298,8 +302,7 @@ fn members_of(membership: &wire::Membership) -> BTreeMap<NodeId, Member> {
 }
 
 impl Node {
-    /// Trusts the members that the cluster named when this node joined, until its own log
-    /// names some.
+    /// Trusts the members from the join response until the log contains a membership.
     pub(super) fn trust_first_members(&self) {
         let path = self.shared.config.data_dir.join(FIRST_MEMBERS_FILE);
         let kept = std::fs::read(path).ok();
@@ -311,10 +314,10 @@ impl Node {
 
 fn cluster_id(joined: &wire::JoinResponse) -> Result<[u8; 16], JoinError> {
     <[u8; 16]>::try_from(joined.cluster_id.as_ref())
-        .map_err(|_| JoinError::Refused("its answer has no cluster id".to_owned()))
+        .map_err(|_| JoinError::Refused("the response has no cluster ID".to_owned()))
 }
 
-/// A membership in one canonical form, for proofs: protobuf maps have no order.
+/// Encodes a membership canonically, for proofs. Protobuf maps have no defined order.
 pub(super) fn membership_bytes(membership: &wire::Membership) -> Vec<u8> {
     let nodes: BTreeMap<_, _> = membership.nodes.iter().collect();
     let mut bytes = Vec::new();

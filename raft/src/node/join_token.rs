@@ -1,5 +1,6 @@
-//! Join tokens: minted by an operator, short-lived, for one node. The state holds a hash of
-//! each; the text names the members' keys, so that the new node knows whom it talks to.
+//! Join tokens: short-lived credentials that an operator creates, each for one node. The state
+//! stores only a hash. The token includes the members' key fingerprints, so that the new node can
+//! authenticate the cluster.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ const JOIN_TOKENS: &[u8] = b"\x01j";
 const JOIN_TOKENS_END: &[u8] = b"\x01k";
 const TOKEN_PREFIX: &str = "tenure-join.";
 const SECRET_BYTES: usize = 32;
-/// Join tokens alive at one time.
+/// Maximum unexpired join tokens.
 const JOIN_TOKENS_MAX: usize = 256;
 
 pub(super) fn token_key(secret: &[u8]) -> Bytes {
@@ -34,8 +35,7 @@ pub(super) fn token_key(secret: &[u8]) -> Bytes {
     key.into()
 }
 
-/// A join token as text: cluster id, secret, and the fingerprints of the members' keys, by
-/// which the new node knows whom it talks to.
+/// A decoded join token: the cluster ID, the secret and the members' key fingerprints.
 pub(super) struct JoinToken {
     pub(super) cluster_id: [u8; 16],
     pub(super) secret: Zeroizing<[u8; SECRET_BYTES]>,
@@ -65,7 +65,7 @@ impl JoinToken {
 }
 
 impl Node {
-    /// Makes a join token that ends after `ttl`. Active node only.
+    /// Creates a join token that expires after `ttl`. Active node only.
     ///
     /// # Errors
     /// See [`SubmitError`].
@@ -123,7 +123,7 @@ impl Node {
         Ok(Zeroizing::new(token.encode()))
     }
 
-    /// Deletes the join tokens that gave `id`: who was removed must not use them again.
+    /// Deletes the join tokens that node `id` used, so that a removed node cannot rejoin with them.
     pub(super) async fn forget_join_tokens(&self, id: NodeId) -> Result<(), SubmitError> {
         let core = self.core().ok_or(SubmitError::NotActive)?;
         let view = core.state.view().map_err(|_| SubmitError::NotActive)?;

@@ -11,13 +11,13 @@ use crate::{
     types::{Membership, NodeId},
 };
 
-/// A learner this close to the leader's log becomes a voter.
+/// A learner is promoted once it is within this many entries of the leader's log.
 const CAUGHT_UP_ENTRIES: u64 = 64;
 
 impl Node {
-    /// Finishes a change of membership that a lost leader left half done, and makes learners
-    /// that have caught up voters. A learner that came back under the name of an older
-    /// member replaces it in the same change.
+    /// Completes a membership change that a previous leader left unfinished, and promotes learners
+    /// that have caught up. A learner with the name of an older member replaces that member in the
+    /// same change.
     pub(super) async fn settle_membership(&self, core: &Core) {
         let Ok(_alone) = self.shared.membership.try_lock() else {
             return;
@@ -35,7 +35,7 @@ impl Node {
         if let [_, target] = membership.get_joint_config().as_slice() {
             let target = target.clone();
             if let Err(error) = core.raft.change_membership(target, false).await {
-                tracing::warn!(%error, "a half done change of membership could not be finished");
+                tracing::warn!(%error, "failed to complete an unfinished membership change");
             }
             return;
         }
@@ -61,14 +61,14 @@ impl Node {
             node = id,
             name = member.name,
             ?replaced,
-            "a learner becomes a voter"
+            "promoting a learner to voter"
         );
         let changed = core.raft.change_membership(target, false).await;
         if let Err(error) = changed {
-            tracing::warn!(%error, node = id, "the learner could not be made a voter");
+            tracing::warn!(%error, node = id, "failed to promote the learner");
             return;
         }
-        // Learners of the same name that never became voters.
+        // Remove older learners of the same name that were never promoted.
         let stale: BTreeSet<NodeId> = replaced.difference(&voters).copied().collect();
         if !stale.is_empty() {
             let change = ChangeMembers::RemoveNodes(stale);
@@ -76,10 +76,10 @@ impl Node {
         }
     }
 
-    /// Takes a member out of the cluster. The leader must hand over before it is removed.
+    /// Removes a member from the cluster. To remove the leader, transfer leadership first.
     ///
     /// # Errors
-    /// Not the leader, no such member, the last voter, or no quorum.
+    /// See [`RemoveError`].
     pub async fn remove(&self, id: NodeId) -> Result<(), RemoveError> {
         let core = self.core().ok_or(RemoveError::NotLeader)?;
         core.leadership().ok_or(RemoveError::NotLeader)?;
@@ -102,7 +102,7 @@ impl Node {
             self.check_quorum_without(core, membership, id).await?;
         }
         let failed = |error: String| RemoveError::Failed(error);
-        // Its join token must not let it in again.
+        // Its join token must not readmit it.
         let forgotten = self.forget_join_tokens(id).await;
         forgotten.map_err(|error| failed(error.to_string()))?;
         if voters.contains(&id) {
@@ -142,7 +142,7 @@ impl Node {
         Err(RemoveError::LosesQuorum(names.join(", ")))
     }
 
-    /// The membership as it is on the wire, for the layer above.
+    /// Returns the membership as a protobuf message.
     pub fn membership(&self) -> Option<wire::Membership> {
         let core = self.core()?;
         let stored = core
@@ -155,24 +155,24 @@ impl Node {
     }
 }
 
-/// Why a member was not removed.
+/// An error from removing a member.
 #[derive(Debug, thiserror::Error)]
 pub enum RemoveError {
     /// Only the leader changes membership.
     #[error("this node is not the leader")]
     NotLeader,
-    /// The leader itself: hand over first.
-    #[error("the leader can't be removed: step it down first")]
+    /// The member is the leader; transfer leadership first.
+    #[error("the leader cannot be removed: step it down first")]
     Leader,
     /// No such member.
-    #[error("no member has this id")]
+    #[error("no member has this ID")]
     Unknown,
     /// Too many of the remaining voters, named here, are down. Nothing was changed.
     #[error(
         "removing this member would leave the cluster without a quorum, because these voters are unavailable: {0}. Remove or restart them first"
     )]
     LosesQuorum(String),
-    /// Raft refused.
+    /// The change failed.
     #[error("{0}")]
     Failed(String),
 }

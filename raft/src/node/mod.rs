@@ -1,9 +1,9 @@
-//! One node of the replicated store: what the server (and the crash tests) hold.
+//! One node of the replicated store. The server and the crash tests use the store through [`Node`].
 //!
-//! **Leader and active are two things.** Raft elects a leader, sealed or not; the layer
-//! above activates an unsealed one ([`Node::activate`]): its opening entry is applied, then
-//! the sequencer takes transactions. A sealed leader proposes nothing of ours and hands
-//! leadership to an unsealed voter.
+//! **Leader and active node are distinct.** Raft elects a leader, sealed or not. The application
+//! layer activates an unsealed leader ([`Node::activate`]): once its opening entry is applied, the
+//! sequencer accepts transactions. A sealed leader proposes no commands, and transfers leadership
+//! to an unsealed voter.
 
 mod active;
 mod addresses;
@@ -64,63 +64,63 @@ use crate::{
     view::View,
 };
 
-/// How a node is run.
+/// A node's configuration.
 pub struct NodeConfig {
-    /// Folder of everything that the node keeps.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// Stable name, unique in the cluster (a pod's name).
+    /// Stable name that is unique in the cluster, such as a pod name.
     pub name: String,
-    /// Where the peer listener listens.
+    /// Bind address of the peer listener.
     pub peer_listen: SocketAddr,
-    /// `host:port` at which peers reach it.
+    /// `host:port` advertised to peers.
     pub peer_address: String,
-    /// URL at which clients reach this node.
+    /// URL advertised to clients.
     pub api_address: String,
-    /// Peer addresses (`host:port`) at which members are looked for, when they aren't where the
-    /// membership says.
+    /// Peer addresses (`host:port`) to search when a member is not at the address in the
+    /// membership.
     pub seeds: Vec<String>,
     /// Raft's timing.
     pub timing: Timing,
-    /// Bytes of log after which a snapshot is made.
+    /// Log growth in bytes that triggers a snapshot.
     pub snapshot_log_bytes: u64,
-    /// Log entries that stay behind a snapshot, for nodes that were away for a moment.
+    /// Log entries retained behind a snapshot, for nodes that were briefly down.
     pub entries_kept: u64,
     /// The machine's clocks.
     pub clock: Arc<dyn WallClock>,
-    /// Certificates of the peer port.
+    /// TLS settings of the peer port.
     pub tls: PeerTlsOptions,
 }
 
-/// Why a node didn't start.
+/// An error from starting a node.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The key pair or the identity can't be read or written.
+    /// Reading or writing the key pair or identity failed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The log can't be opened, or came back shorter than it was.
+    /// The log cannot be opened, or has lost entries.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The state can't be opened.
+    /// The state cannot be opened.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The timing is impossible.
-    #[error("raft timing: {0}")]
+    /// The Raft timing is invalid.
+    #[error("invalid Raft timing: {0}")]
     Timing(String),
-    /// The peer port can't be listened on, or a folder not be made.
+    /// Binding the peer port or a file operation failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// The system's word.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// Raft refused.
+    /// openraft returned an error.
     #[error("raft: {0}")]
     Raft(String),
     /// Another running process has this node's identity.
     #[error("{0}")]
     Duplicate(String),
-    /// The node belongs to a cluster already.
+    /// The node already belongs to a cluster.
     #[error("this node already belongs to a cluster")]
     Initialized,
 }
@@ -132,7 +132,7 @@ pub struct Leadership {
     pub term: u64,
     /// Leader of the term, if known.
     pub leader: Option<NodeId>,
-    /// Whether this node is it.
+    /// Whether this node is the leader.
     pub is_leader: bool,
 }
 
@@ -149,30 +149,30 @@ pub(crate) struct Shared {
     gate: Arc<dyn JoinGate>,
     observer: Arc<dyn ApplyObserver>,
     core: OnceLock<Core>,
-    /// One bootstrap or join at a time.
+    /// Serializes bootstrap and join.
     founding: tokio::sync::Mutex<()>,
     unsealed: AtomicBool,
     transferring: AtomicBool,
     active: ArcSwapOption<active::Active>,
     proposed: Proposed,
-    /// One activation at a time. Holds the sequencer of the last one, which may still be
-    /// proposing when it is no longer `active`.
+    /// Serializes activations. Holds the previous sequencer, which may still be proposing after it
+    /// was removed from `active`.
     activating: tokio::sync::Mutex<Option<Sequencer>>,
-    /// One change of membership at a time: each has two steps, and what finishes one that a
-    /// lost leader left half done must not finish one that is under way.
+    /// Serializes membership changes. Each has two steps, and the task that completes a previous
+    /// leader's change must not complete one that is still in progress.
     membership: tokio::sync::Mutex<()>,
-    /// When it was last said that a name is taken.
+    /// When a name conflict was last logged.
     name_told: Mutex<Option<Instant>>,
-    /// One restore at a time, its clean-up included.
+    /// Serializes restores, including their cleanup.
     restoring: Arc<tokio::sync::Mutex<()>>,
     samples: Mutex<BTreeMap<NodeId, status::PeerSample>>,
-    /// The disk at the last look, if it answered.
+    /// The latest disk space sample, if the disk responded.
     disk: Mutex<Option<DiskSpace>>,
     /// Boot time at which a leader was last known to have a quorum.
     quorum_heard: Mutex<Option<Duration>>,
-    /// Boot time since when the leader says each time that this node is no member.
+    /// Boot time since which the leader has consistently reported that this node is not a member.
     removal_heard: Mutex<Option<Duration>>,
-    /// Whether that is sure.
+    /// Whether the removal is confirmed.
     removed: AtomicBool,
     /// Set while this follower is too far behind its leader to serve reads.
     lagging: AtomicBool,
@@ -184,7 +184,7 @@ pub(crate) struct Shared {
     stop: CancellationToken,
 }
 
-/// What exists once the node belongs to a cluster.
+/// The parts of a node that exist only once it belongs to a cluster.
 pub(crate) struct Core {
     identity: NodeIdentity,
     raft: Raft<TypeConfig, StateMachine>,
@@ -196,7 +196,7 @@ pub(crate) struct Core {
 }
 
 impl Node {
-    /// Whether the node belongs to a cluster.
+    /// Returns whether the node belongs to a cluster.
     pub fn is_initialized(&self) -> bool {
         self.shared.core.get().is_some()
     }
@@ -205,22 +205,22 @@ impl Node {
         self.shared.core.get()
     }
 
-    /// Id of this node.
+    /// Returns this node's ID.
     pub fn id(&self) -> Option<NodeId> {
         self.core().map(|core| core.identity.node_id)
     }
 
-    /// Id of the cluster.
+    /// Returns the cluster's ID.
     pub fn cluster_id(&self) -> Option<[u8; 16]> {
         self.core().map(|core| core.identity.cluster_id)
     }
 
-    /// Public key of this node (DER SubjectPublicKeyInfo).
+    /// Returns this node's public key (DER SubjectPublicKeyInfo).
     pub fn public_key(&self) -> bytes::Bytes {
         self.shared.key.public_key()
     }
 
-    /// Tells whether the layer above can serve: an unsealed node stands for election.
+    /// Sets whether the application layer is unsealed. An unsealed node stands for election.
     pub async fn set_unsealed(&self, unsealed: bool) {
         self.shared.unsealed.store(unsealed, Ordering::Release);
         if !unsealed {
@@ -236,31 +236,31 @@ impl Node {
         }
     }
 
-    /// Leadership as this node sees it, and its changes.
+    /// Subscribes to this node's view of leadership.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.subscribe()
     }
 
-    /// This node's state as it stands, without proof that it is current.
+    /// Returns a view of the local state, which may be stale.
     ///
     /// # Errors
-    /// There is no state, or it can't be read.
+    /// The node is uninitialized, or its state is unreadable.
     pub fn view(&self) -> Result<View, ReadError> {
         let core = self.core().ok_or(ReadError::NoLeader)?;
         core.state.view().map_err(unreadable)
     }
 
-    /// How far this node's state is, and its changes.
+    /// Subscribes to the applied position of the local state.
     ///
     /// # Errors
-    /// There is no state.
+    /// The node is uninitialized.
     pub fn watch_applied(&self) -> Result<watch::Receiver<AppliedInfo>, ReadError> {
         let core = self.core().ok_or(ReadError::NoLeader)?;
         Ok(core.state.watch_applied())
     }
 
-    /// A view that shows every write acknowledged before the call, and cluster time in
-    /// milliseconds since the epoch. On any node.
+    /// Returns a view that includes every write acknowledged before the call, and cluster time in
+    /// milliseconds since the Unix epoch. Works on any node.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -276,8 +276,8 @@ impl Node {
         core.reads.read(consistency, deadline).await
     }
 
-    /// Whether this node's own state shows every write acknowledged before the call: a leader says so,
-    /// or there is nobody else who could have written. Waits for that until `deadline`.
+    /// Returns whether the local state includes every write acknowledged before the call, because a
+    /// leader confirms it or this node is the only voter. Waits until `deadline`.
     pub async fn is_current(&self, deadline: Instant) -> bool {
         let Some(core) = self.core() else {
             return false;
@@ -287,33 +287,33 @@ impl Node {
         is_alone || self.read(Consistency::Quorum, deadline).await.is_ok()
     }
 
-    /// Cluster time as this node knows it, milliseconds since the epoch.
+    /// Returns this node's estimate of cluster time, in milliseconds since the Unix epoch.
     pub fn cluster_time_ms(&self) -> u64 {
         self.core().map_or(0, |core| core.clock.now_ms())
     }
 
-    /// A real, small read of the disk, for deep health checks. Blocks.
+    /// Performs a small read from disk, for deep health checks. Blocks.
     ///
     /// # Errors
-    /// The disk doesn't answer.
+    /// The read failed.
     pub fn probe_disk(&self) -> Result<(), StateError> {
         self.core().map_or(Ok(()), |core| core.state.probe())
     }
 
-    /// A connection to a member's peer port, for services of the layer above.
+    /// Returns a channel to a member's peer port, for the application layer's services.
     ///
     /// # Errors
-    /// No such member.
+    /// The member is unknown.
     pub fn peer_channel(&self, id: NodeId) -> Result<PeerChannel, PeerError> {
         self.shared.peers.channel(id)
     }
 
-    /// Number of the state's generation: it grows when a snapshot is installed.
+    /// Returns the state's generation number, which grows with each snapshot install or restore.
     pub fn generation(&self) -> u64 {
         self.core().map_or(0, |core| core.state.generation())
     }
 
-    /// Asks for a snapshot now, without waiting for it.
+    /// Triggers a snapshot without waiting for it.
     pub async fn snapshot(&self) {
         if let Some(core) = self.core() {
             core.log.reset_bytes();
@@ -321,7 +321,7 @@ impl Node {
         }
     }
 
-    /// Stops the node: no more duties, raft ends, the stores close.
+    /// Stops the background tasks and Raft, and flushes the state.
     pub async fn shutdown(&self) {
         self.shared.stop.cancel();
         self.deactivate();
@@ -332,8 +332,8 @@ impl Node {
         }
     }
 
-    /// Resolves when the node has stopped: by [`Node::shutdown`], or because the peer
-    /// listener or raft failed for good.
+    /// Resolves when the node has stopped, through [`Node::shutdown`] or a fatal error in the peer
+    /// listener or Raft.
     pub async fn stopped(&self) {
         self.shared.stop.cancelled().await;
     }

@@ -1,6 +1,6 @@
-//! A name is for one living node. A node that lost its disk comes back under its name and replaces what
-//! it was; but a newcomer whose configuration was copied from a living member must not throw that one
-//! out.
+//! Keeps member names unique among live nodes. A node that lost its disk rejoins under its name and
+//! replaces its old entry. A joining node whose configuration was copied from a live member must
+//! not evict that member.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use tonic::Status;
 use super::{Core, Node};
 use crate::types::{Member, Membership, NodeId};
 
-/// How often a member that answered lately is asked again, until it is known to live or to be silent.
+/// Interval between polls of a recently seen member, until it is known to be up or down.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// How often it is said that a name is taken.
+/// Minimum interval between name conflict warnings.
 const TELL_EVERY: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// Refuses a newcomer under the name of a member that lives. One that answered lately, and doesn't
-    /// any more, is given up after a while.
+    /// Rejects a joining node whose name belongs to a live member. If that member was seen recently
+    /// but no longer responds, waits until it counts as down.
     pub(super) async fn check_name(&self, core: &Core, newcomer: &Member) -> Result<(), Status> {
         let began = core.clock.boottime();
         loop {
@@ -30,8 +30,8 @@ impl Node {
             if id == core.identity.node_id || at >= began {
                 self.tell_taken(id, newcomer);
                 return Err(Status::already_exists(format!(
-                    "the name {:?} belongs to a member that is alive: give this node a node_id of its \
-                     own, or stop the other one first",
+                    "the name {:?} belongs to a running member: give this node a unique \
+                     node_id, or stop the other node first",
                     newcomer.name
                 )));
             }
@@ -40,8 +40,8 @@ impl Node {
         }
     }
 
-    /// Whether a learner has to wait: an older member of its name, which was silent when the learner
-    /// came, is back.
+    /// Returns whether a learner's promotion must wait, because an older member with its name was
+    /// down during the join and has since come back.
     pub(super) fn is_kept_from_voting(
         &self,
         core: &Core,
@@ -58,7 +58,8 @@ impl Node {
         }
     }
 
-    /// Another member of the newcomer's name that answered lately, and when (this node's boot time).
+    /// Returns another recently seen member with the same name, and the local boot time when it was
+    /// seen.
     fn living_holder(
         &self,
         core: &Core,
@@ -75,7 +76,7 @@ impl Node {
         living.max_by_key(|(_, at)| *at)
     }
 
-    /// Warns, at most once in a while: whoever was refused asks again.
+    /// Logs a warning, rate-limited because rejected nodes retry.
     fn tell_taken(&self, holder: NodeId, newcomer: &Member) {
         let mut told = self
             .shared
@@ -88,7 +89,7 @@ impl Node {
                 name = newcomer.name,
                 address = newcomer.peer_address,
                 holder,
-                "a node claims the name of a member that is alive, and is kept out"
+                "rejected a node that uses the name of a running member"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! What this node answers on the peer port.
+//! The node's implementation of the peer port's handler.
 
 use std::{path::Path, sync::atomic::Ordering};
 
@@ -30,8 +30,8 @@ impl PeerHandler for Node {
         Node::cluster_id(self)
     }
 
-    /// A restart forgets the lease that this voter promised: it waits one out. A single
-    /// voter has promised nothing to anyone.
+    /// A restart forgets any lease that this voter promised, so it waits one lease period before it
+    /// votes.
     fn votes_allowed(&self) -> bool {
         self.core().is_some_and(|core| {
             core.started.elapsed() > self.shared.config.timing.lease()
@@ -56,7 +56,7 @@ impl PeerHandler for Node {
         self.is_disk_stalled()
     }
 
-    /// The node may have forgotten votes as well, so it must never vote or count for a quorum again.
+    /// The node may have lost votes as well, so it must never again vote or count toward a quorum.
     fn log_reverted(&self, acknowledged: LogId) {
         let Some(core) = self.core() else { return };
         core.raft.runtime_config().elect(false);
@@ -66,7 +66,7 @@ impl PeerHandler for Node {
             "stopping: the Raft log lacks entries that this node acknowledged, so its data \
              directory is an older copy. Empty the directory and join the cluster as a new node"
         );
-        // A task of its own: the leader's request can time out first.
+        // Spawn a task, because the leader's request may time out first.
         let (log, stop) = (core.log.clone(), self.shared.stop.clone());
         tokio::spawn(async move {
             if let Err(error) = log.mark_reverted(acknowledged).await {
@@ -79,17 +79,17 @@ impl PeerHandler for Node {
     async fn read_index(&self) -> Result<wire::ReadIndexResponse, Status> {
         let core = self
             .core()
-            .ok_or_else(|| Status::unavailable("this node belongs to no cluster yet"))?;
+            .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         let confirm = Confirm {
             raft: core.raft.clone(),
             clock: std::sync::Arc::clone(&core.clock),
             peers: self.shared.peers.clone(),
             timing: self.shared.config.timing,
-            // A follower asks for a fresh quorum: no lease is assumed on its behalf.
+            // Always use a new quorum round for a follower's read, never the lease.
             consistency: Consistency::Quorum,
             suspend: Default::default(),
         };
-        // After all nodes were down, a leader that isn't active yet knows no better for how long.
+        // After a full outage, a leader does not know cluster time until it is active.
         let is_known = core.clock.is_known();
         let point = confirm
             .as_leader()
@@ -114,7 +114,7 @@ impl PeerHandler for Node {
             format: FORMAT,
             supported_cluster_version: CLUSTER_VERSION,
             cluster_version: self.core().map_or(0, |core| core.state.cluster_version()),
-            // The peer port fills these two in.
+            // The peer server fills in `membership` and `found`.
             membership: None,
             disk_free_bytes: self.disk().map(|disk| disk.free),
             leads: Some(self.leads_quorum()),
@@ -131,9 +131,9 @@ impl PeerHandler for Node {
         from: NodeId,
         request: wire::HandOverRequest,
     ) -> Result<wire::HandOverResponse, Status> {
-        // A member may ask for leadership for itself, not for another.
+        // A member may request leadership only for itself.
         if request.node_id != from {
-            return Err(Status::permission_denied("ask for yourself"));
+            return Err(Status::permission_denied("a member may request leadership only for itself"));
         }
         let accepted = Node::hand_over(self, Some(from)).await.is_ok();
         Ok(wire::HandOverResponse { accepted })
@@ -142,7 +142,7 @@ impl PeerHandler for Node {
     async fn challenge(&self, peer_key: Bytes) -> Result<wire::ChallengeResponse, Status> {
         let core = self
             .core()
-            .ok_or_else(|| Status::unavailable("this node belongs to no cluster yet"))?;
+            .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         let challenge = self
             .shared
             .gate

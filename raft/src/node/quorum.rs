@@ -1,5 +1,5 @@
-//! Whether the cluster can serve, as this node knows it: from what heartbeats and the questions
-//! between nodes have told already, so that any number of probes cost no message.
+//! Tracks whether the cluster has a quorum. It uses only existing heartbeats and status polls, so
+//! health probes cause no extra messages.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering},
@@ -10,25 +10,25 @@ use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
 
 use super::{Core, Node, status::SAMPLE_AGE_MAX};
 
-/// The quorum counts as lost when nothing was heard of one for so long. An election passes unseen.
+/// The quorum counts as lost after this long without evidence of one. A normal election is shorter.
 pub const QUORUM_SILENCE_MAX: Duration = SAMPLE_AGE_MAX;
 
-/// A leader says for so long that this node is no member, before that is believed.
+/// How long a leader must keep reporting this node's removal before the node accepts it.
 const REMOVAL_SURE_AFTER: Duration = Duration::from_millis(1_500);
 
-/// What a node knows of its cluster's quorum.
+/// The cluster's quorum status, as seen by one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quorum {
-    /// A leader that a quorum answers was heard of within [`QUORUM_SILENCE_MAX`].
+    /// A leader with a quorum was seen within [`QUORUM_SILENCE_MAX`].
     Held,
-    /// None was: too many members are away, or this node is cut off from them.
+    /// No such leader was seen: too many members are down, or this node is partitioned from them.
     Lost,
-    /// The cluster has removed this node, for good.
+    /// This node was permanently removed from the cluster.
     Removed,
 }
 
 impl Node {
-    /// What this node knows of the quorum now. Asks nobody.
+    /// Returns the quorum status without contacting any peer.
     pub fn quorum(&self) -> Quorum {
         let Some(core) = self.core() else {
             return Quorum::Lost;
@@ -45,12 +45,12 @@ impl Node {
         }
     }
 
-    /// Boot time at which the leader of now was last known to have a quorum.
+    /// Returns the boot time at which the current leader was last known to have a quorum.
     fn heard_of_quorum(&self, core: &Core) -> Option<Duration> {
         let leader = core.raft.server_metrics().borrow_watched().current_leader?;
         if leader != core.identity.node_id {
             let sample = self.recent_sample(core, leader)?;
-            // Who doesn't say it is of an older version.
+            // Older releases do not send this field.
             return sample.leads.unwrap_or(true).then_some(sample.at);
         }
         let now = core.clock.boottime();
@@ -62,8 +62,8 @@ impl Node {
         acked.map(|at| now.saturating_sub(at.elapsed()))
     }
 
-    /// Whether this node leads, and a quorum has answered it within its lease: then no other leader
-    /// can have changed the membership since.
+    /// Returns whether this node leads and a quorum has acknowledged it within its lease. If so, no
+    /// other leader can have changed the membership.
     pub(super) fn leads_quorum(&self) -> bool {
         self.core().is_some_and(|core| {
             core.leadership().is_some()
@@ -71,13 +71,13 @@ impl Node {
         })
     }
 
-    /// Whether the leader has said that this node is no member any more.
+    /// Returns whether the leader has reported this node's removal.
     pub fn is_removed(&self) -> bool {
         self.shared.removed.load(Ordering::Acquire)
     }
 
-    /// Notes whether a leader has just said that this node is no member. Once may be too soon: a
-    /// node that has joined this moment is known a moment later.
+    /// Records whether a leader just reported that this node is not a member. One report is not
+    /// enough, because a node that has just joined may not be known yet.
     pub(super) fn hear_of_removal(&self, core: &Core, said: bool) {
         let now = core.clock.boottime();
         let mut heard = lock(&self.shared.removal_heard);
@@ -85,8 +85,8 @@ impl Node {
         let is_sure = heard.is_some_and(|since| now.saturating_sub(since) >= REMOVAL_SURE_AFTER);
         if is_sure && !self.shared.removed.swap(true, Ordering::AcqRel) {
             tracing::error!(
-                "the cluster has removed this node: it serves nobody any more. To come back it \
-                 joins as a new node, with an empty data folder"
+                "this node was removed from the cluster and no longer serves requests. To \
+                 rejoin, empty its data directory and join as a new node"
             );
         }
     }

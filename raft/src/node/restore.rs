@@ -1,6 +1,6 @@
-//! A restore, on the active node: the pieces of a backup are staged by the log on all nodes,
-//! read back and verified there, and one last entry swaps them in. Until that entry nothing of
-//! the state changes; whatever ends a restore before clears what it staged.
+//! Restores a backup, on the active node. The file's chunks are staged on all nodes through the
+//! log, read back and verified, and one final entry swaps them in. The application state is
+//! unchanged until that entry, and an aborted restore deletes its chunks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,32 +24,32 @@ use crate::{
     view::View,
 };
 
-/// How long one piece may take to reach a quorum.
+/// Timeout for committing one chunk.
 const PIECE_WAIT: Duration = Duration::from_secs(30);
-/// How long a restore waits for its turn.
+/// How long a restore waits for the previous one to finish.
 const TURN_WAIT: Duration = Duration::from_secs(2);
-/// How soon a piece is tried again that found the queue full.
+/// Delay before a chunk is retried after the queue was full.
 const PIECE_AGAIN: Duration = Duration::from_millis(50);
-/// Free space is looked at once in so many pieces.
+/// Number of chunks between free space checks.
 const PIECES_A_LOOK: u64 = 16;
 /// Each staged byte may still be flushed and compacted, in both the log and the old state.
 const BACKGROUND_WRITE_FACTOR: u64 = 4;
 /// Upper bound for that space: RocksDB flushes and compacts a limited number of files at a time.
 const BACKGROUND_WRITE_BYTES_MAX: u64 = 2 << 30;
 
-/// Why a restore ended without a change, or perhaps with one ([`RestoreError::maybe_applied`]).
+/// An error from a restore. Nothing was restored, unless it is [`SubmitError::MaybeApplied`].
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// Another restore is under way.
-    #[error("another restore is under way")]
+    /// Another restore is in progress.
+    #[error("another restore is in progress")]
     Busy,
     /// This node is not active.
-    #[error("this node is not the active one")]
+    #[error("this node is not the active node")]
     NotActive,
-    /// The pieces are no whole file.
+    /// The chunks do not form a valid backup file.
     #[error(transparent)]
     Format(#[from] FormatError),
-    /// Members may not support the layouts in it.
+    /// Members may not support the snapshot's data formats.
     #[error("the snapshot has cluster version {snapshot}, but the cluster is at version {cluster}")]
     ClusterVersionTooLow {
         /// Cluster version of the snapshot.
@@ -57,32 +57,33 @@ pub enum RestoreError {
         /// Version of this cluster.
         cluster: u32,
     },
-    /// It is larger than any that is taken.
-    #[error("the snapshot has more than {RESTORE_BYTES_MAX} bytes")]
+    /// The snapshot exceeds the size limit.
+    #[error("the snapshot exceeds the limit of {RESTORE_BYTES_MAX} bytes")]
     TooLarge,
-    /// The disk of a member has no room for it.
+    /// A member has too little free disk space.
     #[error(
-        "the disk of {member} has too little room for this restore: {free} bytes are free, \
-         {needed} needed; nothing was restored. Free up space or enlarge the disk, then retry"
+        "not enough disk space on {member} for this restore: {free} bytes are free, \
+         {needed} needed; nothing was restored. Free up space or enlarge the disk, then \
+         retry"
     )]
     DiskFull {
         /// Name of the member.
         member: String,
-        /// Bytes that are free.
+        /// Free bytes.
         free: u64,
-        /// Bytes that it takes.
+        /// Required bytes.
         needed: u64,
     },
-    /// Leadership changed meanwhile, and with it went what was staged.
+    /// Leadership changed, and the staged chunks were lost.
     #[error("leadership changed during the restore, nothing was restored: {0}")]
     Lost(String),
-    /// What the last entry rests on was changed before it.
-    #[error("what the restore rests on has changed meanwhile, nothing was restored")]
+    /// A record that the final transaction read was modified concurrently.
+    #[error("the restore conflicted with a concurrent write; nothing was restored")]
     Changed,
-    /// The last entry, or one before it.
+    /// Committing the final entry or an earlier one failed.
     #[error(transparent)]
     Submit(#[from] SubmitError),
-    /// The disk, or what is on it.
+    /// A disk error or unreadable data.
     #[error("restore: {0}")]
     Failed(String),
 }
@@ -97,23 +98,23 @@ impl From<StagedError> for RestoreError {
     }
 }
 
-/// A restore under way. Dropped before it is swapped in, it clears what it staged.
+/// A restore in progress. If dropped before the swap, it deletes its staged chunks.
 pub struct Restore {
     node: Node,
     id: RestoreId,
     pieces: u64,
     bytes: u64,
-    /// What doesn't fill a piece yet.
+    /// Buffered bytes that do not fill a chunk yet.
     rest: Vec<u8>,
-    /// Taken by what clears the staging.
+    /// The restore lock. On drop, it moves to the cleanup task.
     alone: Option<OwnedMutexGuard<()>>,
 }
 
-/// A whole file that lies on the nodes.
+/// A complete, verified backup file that is staged on the nodes.
 pub struct Verified {
-    /// What it is.
+    /// The file's metadata.
     pub summary: Summary,
-    /// Revision of the state that it was read from.
+    /// Revision of the view that the chunks were verified in.
     read_revision: Revision,
 }
 
@@ -121,16 +122,16 @@ impl Node {
     /// Begins a restore. Active node only.
     ///
     /// # Errors
-    /// Another one is under way, or this node isn't active.
+    /// Another restore is in progress, or this node is not active.
     pub async fn begin_restore(&self) -> Result<Restore, RestoreError> {
         if !self.is_active() {
             return Err(RestoreError::NotActive);
         }
-        // The one before may still be clearing what it staged.
+        // The previous restore may still be deleting its chunks.
         let alone = timeout(TURN_WAIT, Arc::clone(&self.shared.restoring).lock_owned()).await;
         let mut id = RestoreId::default();
         aws_lc_rs::rand::fill(&mut id)
-            .map_err(|_| RestoreError::Failed("no randomness".to_owned()))?;
+            .map_err(|_| RestoreError::Failed("failed to generate random bytes".to_owned()))?;
         let restore = Restore {
             node: self.clone(),
             id,
@@ -139,24 +140,24 @@ impl Node {
             rest: Vec::new(),
             alone: Some(alone.map_err(|_| RestoreError::Busy)?),
         };
-        // What an earlier one may have left.
+        // Delete any chunks left by an earlier restore.
         clear(self).await?;
         Ok(restore)
     }
 
-    /// Clears what restores of earlier leaders left, once none is under way here.
+    /// Deletes chunks left by earlier leaders, once no restore is in progress on this node.
     pub(super) fn clear_staging(&self) {
         let node = self.clone();
         tokio::spawn(async move {
             let _alone = node.shared.restoring.lock().await;
             if let Err(error) = clear(&node).await {
-                tracing::debug!(%error, "what a restore staged is cleared by the next active node");
+                tracing::debug!(%error, "failed to delete staged restore chunks; the next active node will retry");
             }
         });
     }
 }
 
-/// Deletes all staged pieces, if there are any.
+/// Deletes all staged chunks, if there are any.
 async fn clear(node: &Node) -> Result<(), SubmitError> {
     let view = node.view().map_err(|_| SubmitError::NotActive)?;
     let (start, end) = staging::RANGE;
@@ -178,7 +179,7 @@ impl Restore {
     /// Stages the next bytes of the file.
     ///
     /// # Errors
-    /// Too many of them, no room, or this node isn't active any more.
+    /// The file is too large, a disk is too full, or this node is no longer active.
     pub async fn push(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         self.bytes = self.bytes.saturating_add(bytes.len() as u64);
         if self.bytes > RESTORE_BYTES_MAX {
@@ -218,7 +219,7 @@ impl Restore {
                 Err(SubmitError::Overloaded) if Instant::now() + PIECE_AGAIN < deadline => {
                     sleep(PIECE_AGAIN).await;
                 }
-                // A piece that may or may not be staged: nothing is restored.
+                // Whether or not the chunk was staged, nothing is restored.
                 Err(error) => return Err(RestoreError::Lost(error.to_string())),
             }
         }
@@ -226,8 +227,9 @@ impl Restore {
         Ok(())
     }
 
-    /// The swap writes all records once more beside what is staged; log and old state keep
-    /// their files for a while. A node whose disk is full stops, so each is asked before.
+    /// Checks every member's free space, because a node stops when its disk is full. The swap
+    /// writes a second copy of all records, while the log and the old state keep their files for a
+    /// while.
     async fn check_room(&self) -> Result<(), RestoreError> {
         let needed = space_needed(self.bytes);
         let free = self.node.free_of_members().await;
@@ -242,11 +244,11 @@ impl Restore {
         }
     }
 
-    /// After the last byte: reads back what is staged, as every node has it, and verifies it.
-    /// `look` is shown each part of the file.
+    /// Reads back and verifies the staged chunks, after all bytes have been pushed. Passes each
+    /// frame to `inspect`.
     ///
     /// # Errors
-    /// The file is incomplete, has a higher cluster version, or was cleared by another active node.
+    /// The file is incomplete, has a higher cluster version, or was deleted by another active node.
     pub async fn verify(
         &mut self,
         mut look: impl FnMut(&Part) + Send + 'static,
@@ -278,13 +280,13 @@ impl Restore {
         read.await.map_err(|error| failed(error.to_string()))?
     }
 
-    /// Puts the file in the place of all records above the seam, on all nodes at once, and
-    /// writes on top what `txn` does, which rests on its own reads. Returns its revision once this
-    /// node has done it.
+    /// Replaces all application records with those in the file, atomically on all nodes, and
+    /// applies `txn` on top if its reads are unchanged. Returns the revision once it is applied
+    /// locally.
     ///
     /// # Errors
-    /// All but `MaybeApplied` promise that nothing was restored. After `Changed` it may be tried again,
-    /// with newer reads: what changed is applied here.
+    /// Every error except `MaybeApplied` guarantees that nothing was restored. After `Changed`, the
+    /// conflicting write is applied locally, and the call can be retried with a new plan.
     pub async fn swap_in(
         &mut self,
         verified: &Verified,
@@ -308,18 +310,18 @@ impl Restore {
                 sha256: Bytes::copy_from_slice(&verified.summary.sha256),
             },
             revision: verified.summary.revision,
-            // Nobody may have touched the pieces since they were verified.
+            // The chunks must be unchanged since they were verified.
             staged: (verified.read_revision, pieces),
         };
         let submitted = active.sequencer.submit_with(txn, Some(swap_in), deadline);
         match submitted.await {
             Ok(revision) => {
-                // The pieces went with the old state.
+                // The chunks were discarded with the old state, so no cleanup is needed.
                 self.alone = None;
                 Ok(revision)
             }
             Err(Refusal::Conflict { staged: true, .. }) => {
-                let why = "what was staged may have changed since it was verified";
+                let why = "the staged chunks may have changed since they were verified";
                 Err(RestoreError::Lost(why.to_owned()))
             }
             Err(Refusal::Conflict { changed, .. }) => {
@@ -345,7 +347,7 @@ fn space_needed(bytes: u64) -> u64 {
     bytes.saturating_add(background + RESTORE_DISK_FREE_BYTES)
 }
 
-/// The member with the least room, if that is too little.
+/// Returns the member with the least free space, if that is less than `needed`.
 fn short_of_room(free: Vec<(String, u64)>, needed: u64) -> Option<(String, u64)> {
     let least = free.into_iter().min_by_key(|(_, free)| *free);
     least.filter(|(_, free)| *free < needed)
@@ -357,12 +359,12 @@ impl Drop for Restore {
             return;
         };
         let node = self.node.clone();
-        // Dropped with the runtime, it leaves the rest to the next active node.
+        // If the runtime is shutting down, the next active node cleans up.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
                 let _alone = alone;
                 if let Err(error) = clear(&node).await {
-                    tracing::debug!(%error, "the next active node clears what a restore staged");
+                    tracing::debug!(%error, "failed to delete staged restore chunks; the next active node will retry");
                 }
             });
         }
@@ -381,7 +383,7 @@ mod tests {
         assert_eq!(space_needed(10_240 * MIB), (10_240 + 2_048 + 64) * MIB);
     }
 
-    /// Planted bug: this node's disk alone is looked at. Caught.
+    /// Guards against checking only this node's disk.
     #[test]
     fn one_member_without_room_is_enough() {
         let free = |of: &[(&str, u64)]| -> Vec<(String, u64)> {

@@ -1,4 +1,4 @@
-//! How a node begins: from what its data folder holds, or as the first member of a new cluster.
+//! Starts a node from its data directory, or bootstraps it as the first member of a new cluster.
 
 use std::{
     collections::BTreeMap,
@@ -25,13 +25,12 @@ use crate::{
     types::NodeId,
 };
 
-/// The founder's id; the log allocates those after it.
+/// ID of the node that bootstraps a cluster. Later IDs are allocated through the log.
 const FIRST_NODE_ID: NodeId = 1;
 
 impl Node {
-    /// Opens the data folder, listens on the peer port and, if the node belongs to a
-    /// cluster, starts raft. `extra` are services of the layer above for the peer port:
-    /// only members reach them.
+    /// Opens the data directory, listens on the peer port, and starts Raft if the node belongs to a
+    /// cluster. `extra` holds the application layer's peer services, which only members can reach.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -47,7 +46,7 @@ impl Node {
         let listener = tokio::net::TcpListener::bind(config.peer_listen)
             .await
             .map_err(|source| StartError::Io {
-                what: format!("listening for peers on {}", config.peer_listen),
+                what: format!("failed to listen for peers on {}", config.peer_listen),
                 source,
             })?;
         let identity = NodeIdentity::load(&config.data_dir)?;
@@ -87,7 +86,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Starts raft. A boxed future is compiled here: that of an `async fn` would be in each program, with all of openraft.
+    /// Starts Raft. The future is boxed so that it is compiled once, in this crate. An `async fn`
+    /// would be compiled into every binary, together with all of openraft.
     pub(super) fn start_core(
         &self,
         identity: NodeIdentity,
@@ -144,7 +144,7 @@ impl Node {
             }
             self.trust_first_members();
             self.trust_members();
-            // Before the other members learn of this process's address.
+            // Check for a duplicate before the other members learn this process's address.
             if let Some(problem) = self.find_original(&[]).await {
                 self.shutdown().await;
                 return Err(StartError::Duplicate(problem));
@@ -157,12 +157,13 @@ impl Node {
     /// Makes this node the first member of a new cluster.
     ///
     /// # Errors
-    /// It belongs to one already, or the disk fails.
+    /// The node already belongs to a cluster, or a disk operation failed.
     pub async fn bootstrap(&self) -> Result<(), StartError> {
         let _one_at_a_time = self.shared.founding.lock().await;
         let failed = |error: &dyn std::fmt::Display| StartError::Raft(error.to_string());
         match self.core() {
-            // A crash may have come between the identity and the first membership.
+            // The node may have crashed between saving its identity and writing the first
+            // membership.
             Some(core) if core.identity.node_id == FIRST_NODE_ID => {
                 let begun = core.raft.is_initialized().await;
                 if begun.map_err(|error| failed(&error))? {
@@ -172,7 +173,7 @@ impl Node {
             Some(_) => return Err(StartError::Initialized),
             None => {
                 let mut cluster_id = [0; 16];
-                aws_lc_rs::rand::fill(&mut cluster_id).map_err(|_| failed(&"no randomness"))?;
+                aws_lc_rs::rand::fill(&mut cluster_id).map_err(|_| failed(&"failed to generate random bytes"))?;
                 let identity = NodeIdentity {
                     cluster_id,
                     node_id: FIRST_NODE_ID,
@@ -198,7 +199,7 @@ impl Node {
         tokio::spawn(async move {
             let stopped = stop.clone().cancelled_owned();
             if let Err(error) = serve(listener, peers, handler, extra, stopped).await {
-                tracing::error!(%error, "the peer listener ended");
+                tracing::error!(%error, "the peer listener failed");
                 stop.cancel();
             }
         });

@@ -1,4 +1,4 @@
-//! What a node tells of itself and of its peers. Facts only; decides nothing.
+//! Status reporting for a node and its peers.
 
 use std::{
     io,
@@ -14,34 +14,34 @@ use crate::files;
 use crate::limits::CLUSTER_VERSION;
 use crate::types::{Member, NodeId, Revision};
 
-/// The file system of the data folder.
+/// Space on the data directory's file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes that this node may still write.
+    /// Bytes available to this node.
     pub free: u64,
-    /// Its size in bytes.
+    /// Total size in bytes.
     pub total: u64,
 }
 
-/// What a peer said of itself, and when.
+/// A peer's most recent status response.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerSample {
-    /// Its wall clock, milliseconds since the epoch.
+    /// Its wall clock, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
-    /// This node's boot time when it said so.
+    /// Local boot time at which the response arrived.
     pub at: Duration,
     pub unsealed: bool,
     pub applied_index: u64,
     pub last_log_index: u64,
     pub version: String,
-    /// As it was sent: 0 from a release without cluster versions.
+    /// The raw field: 0 from a release without cluster versions.
     pub supported_cluster_version: u32,
-    /// Bytes that are free on its disk, if it says so.
+    /// Free bytes on its disk, if reported.
     pub disk_free: Option<u64>,
-    /// Where it listens, as it says; empty if it doesn't.
+    /// Its advertised peer address, or empty if not reported.
     pub peer_address: String,
     pub api_address: String,
-    /// Whether it leads and has a quorum, if it says so.
+    /// Whether it is a leader with a quorum, if reported.
     pub leads: Option<bool>,
     /// Whether an fsync of its log is overdue.
     pub disk_stalled: bool,
@@ -52,19 +52,19 @@ pub(crate) struct PeerSample {
 /// A member as this node sees it.
 #[derive(Clone, Debug)]
 pub struct MemberStatus {
-    /// Its id.
+    /// Its node ID.
     pub id: NodeId,
-    /// Name, addresses, key. The addresses are those that the member has now, if it answered lately.
+    /// Its name, addresses and key. The addresses are the reported ones if it responded recently.
     pub member: Member,
-    /// Whether it votes (a learner doesn't).
+    /// Whether it is a voter rather than a learner.
     pub voter: bool,
     /// Whether it is the leader.
     pub leader: bool,
-    /// Whether it is unsealed; `None` when it didn't answer lately.
+    /// Whether it is unsealed, if it responded recently.
     pub unsealed: Option<bool>,
-    /// Its applied index, when it answered lately.
+    /// Its applied index, if it responded recently.
     pub applied_index: Option<u64>,
-    /// Its version, when it answered lately.
+    /// Its Tenure version, if it responded recently.
     pub version: Option<String>,
     /// The highest cluster version that it supports, if it responded recently.
     pub supported_cluster_version: Option<u32>,
@@ -73,17 +73,17 @@ pub struct MemberStatus {
 /// A node's view of itself and its cluster.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
-    /// This node.
+    /// This node's ID.
     pub id: NodeId,
     /// Current term.
     pub term: u64,
-    /// Leader, if one is known that has a quorum.
+    /// The leader, if it is known and has a quorum.
     pub leader: Option<NodeId>,
-    /// What this node knows of the quorum.
+    /// The quorum status.
     pub quorum: Quorum,
     /// Whether this node is active.
     pub active: bool,
-    /// Since when it is, milliseconds of cluster time since the epoch; `None` if it isn't.
+    /// Cluster time at which it became active, in milliseconds since the Unix epoch.
     pub active_since_ms: Option<u64>,
     /// Last index in the log.
     pub last_log_index: u64,
@@ -105,19 +105,19 @@ pub struct NodeStatus {
     pub clock_skew_ms: i64,
     /// Cluster time minus the voters' median, milliseconds.
     pub time_ahead_ms: i64,
-    /// What this node has proposed since it started.
+    /// Totals proposed by this node since it started.
     pub proposed: ProposedCounts,
-    /// Rows of the state that were read on this node since it started.
+    /// State rows read on this node since it started.
     pub rows_read: u64,
     /// All members.
     pub members: Vec<MemberStatus>,
 }
 
-/// A peer that was silent for longer is unknown.
+/// A peer's status counts as unknown once it is older than this.
 pub const SAMPLE_AGE_MAX: Duration = Duration::from_secs(3);
 
 impl Node {
-    /// Facts about this node and its cluster; `None` until it belongs to one.
+    /// Returns the status of this node and its cluster, or `None` if the node is uninitialized.
     pub fn status(&self) -> Option<NodeStatus> {
         let core = self.core()?;
         let metrics = core.raft.metrics();
@@ -126,7 +126,7 @@ impl Node {
         let membership = metrics.membership_config.membership();
         let voters: Vec<NodeId> = membership.voter_ids().collect();
         let quorum = self.quorum();
-        // Raft goes on naming one that died, or that lost its quorum.
+        // Raft keeps reporting a leader that has died or lost its quorum.
         let leader = metrics.current_leader.filter(|_| quorum == Quorum::Held);
         let members = membership
             .nodes()
@@ -189,8 +189,7 @@ impl Node {
         })
     }
 
-    /// Looks again and again at how much of the disk is free. A disk that hangs holds up this duty
-    /// alone, and one thread.
+    /// Samples free disk space periodically. A hung disk blocks only this task and one thread.
     pub(super) async fn look_at_disk(self) {
         loop {
             let dir = self.shared.config.data_dir.clone();
@@ -201,8 +200,8 @@ impl Node {
         }
     }
 
-    /// The disk of this node at the last look, which is half a second old at most; `None` if it
-    /// doesn't answer.
+    /// Returns the latest disk space sample, or `None` if sampling failed. Samples are taken every
+    /// half second.
     pub fn disk(&self) -> Option<DiskSpace> {
         *self.lock_disk()
     }
@@ -212,8 +211,8 @@ impl Node {
         disk.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Bytes that are free on the disk of this node, and on those of the members that said so lately,
-    /// with their names.
+    /// Returns the name and free disk bytes of this node and of each member that reported them
+    /// recently.
     pub(super) async fn free_of_members(&self) -> io::Result<Vec<(String, u64)>> {
         let dir = self.shared.config.data_dir.clone();
         let own = tokio::task::spawn_blocking(move || files::disk_space(&dir)).await;

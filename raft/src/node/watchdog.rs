@@ -94,7 +94,8 @@ impl Node {
                 continue;
             };
             if self.is_disk_stalled() {
-                // Without a successor, an election would need this very disk.
+                // Transfer only if there is a successor. Otherwise an election would need this
+                // node's disk.
                 if !self.candidates(core, None).is_empty() {
                     tracing::warn!("transferring leadership: an fsync of the log is overdue");
                     let _ = self.hand_over(None).await;

@@ -1,6 +1,8 @@
-//! Accepts connections to the peer port: TLS handshakes beside one another and bounded,
-//! then a place among the connections of that key. Never lets strangers keep a member waiting: who
-//! has said nothing yet gives way first, and members' addresses last.
+//! Accepts peer port connections. TLS handshakes run concurrently up to a limit, and each
+//! connection then takes a slot for its key.
+//!
+//! Non-members must not be able to lock out a member. At the limit, connections that have sent
+//! nothing are evicted first, and those from members' addresses last.
 
 use std::{
     future::Future,
@@ -36,10 +38,10 @@ use crate::{
     tls,
 };
 
-/// Pause after the system refused to accept (too many open files).
+/// Delay after `accept` fails, for example because of too many open files.
 const ACCEPT_RETRY_MS: u64 = 100;
 
-/// The connections that have finished their handshake, until `stop`.
+/// Yields connections that have completed their handshake, until `stop` is cancelled.
 pub(super) fn incoming(
     listener: TcpListener,
     peers: Peers,
@@ -70,7 +72,7 @@ async fn accept_all(
         let (tcp, from) = match tcp {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "the peer port can't accept a connection");
+                tracing::warn!(%error, "failed to accept a connection on the peer port");
                 sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 continue;
             }
@@ -94,12 +96,12 @@ async fn accept_all(
         let ready = ready.clone();
         tokio::spawn(async move {
             let admitted = tokio::select! {
-                () = caller.signal.preempted() => Err(io::Error::other("others came to a full port")),
+                () = caller.signal.preempted() => Err(io::Error::other("evicted because the peer port has too many handshakes")),
                 admitted = handshake.admit(tcp, network, &caller) => admitted,
             };
             drop(place);
             match admitted {
-                // When the server has gone, so has the need for the connection.
+                // If the server has stopped, the connection is dropped.
                 Ok(stream) => drop(ready.send(Ok(stream)).await),
                 Err(error) => {
                     tracing::debug!(?from, %error, "a connection to the peer port failed");
@@ -109,12 +111,12 @@ async fn accept_all(
     }
 }
 
-/// Somebody whose handshake isn't over.
+/// A connection whose handshake is in progress.
 struct Caller {
     signal: PreemptionSignal,
-    /// A member has called from its address.
+    /// Whether a member has connected from its address.
     is_known: bool,
-    /// Its first byte has come.
+    /// Whether its first byte has arrived.
     has_spoken: AtomicBool,
 }
 
@@ -132,7 +134,7 @@ impl Preemptible for Caller {
     }
 }
 
-/// What a caller has to pass.
+/// Performs the TLS handshake and admits the connection.
 struct Handshake {
     peers: Peers,
     strangers: Places<Network>,
@@ -148,7 +150,7 @@ impl Handshake {
             self.shake_hands(tcp, from).await
         })
         .await
-        .unwrap_or_else(|_| Err(io::Error::other("the TLS handshake took too long")))
+        .unwrap_or_else(|_| Err(io::Error::other("the TLS handshake timed out")))
     }
 
     async fn shake_hands(&self, tcp: TcpStream, from: Network) -> io::Result<PeerStream> {
@@ -159,10 +161,10 @@ impl Handshake {
             .1
             .peer_certificates()
             .and_then(<[_]>::first)
-            .ok_or_else(|| io::Error::other("the caller showed no certificate"))?;
+            .ok_or_else(|| io::Error::other("the client presented no certificate"))?;
         let key = tls::public_key_of(certificate).map_err(io::Error::other)?;
         let member = peers.member_by_key(&key);
-        let full = || io::Error::other("too many connections of this caller");
+        let full = || io::Error::other("too many connections from this peer");
         let slot = match peers.inbound().admit(&key, member, from) {
             Admission::Admitted(slot) => slot,
             Admission::Full => return Err(full()),
@@ -197,7 +199,7 @@ impl Handshake {
     }
 }
 
-/// A connection whose key was in no membership when it was made.
+/// A connection whose key was not in the membership when it was accepted.
 struct Stranger {
     signal: PreemptionSignal,
     key: bytes::Bytes,
@@ -218,7 +220,7 @@ impl Preemptible for Stranger {
     }
 }
 
-/// A stranger has come to join; whoever isn't a member after a while has to go.
+/// Closes a non-member's connection unless it has joined within the time limit.
 async fn end_strangers_visit(peers: Peers, key: bytes::Bytes, cut: CancellationToken) {
     let limit = Duration::from_millis(limits::PEER_STRANGER_AGE_MS);
     if timeout(limit, cut.cancelled()).await.is_err() && peers.member_by_key(&key).is_none() {
@@ -226,7 +228,7 @@ async fn end_strangers_visit(peers: Peers, key: bytes::Bytes, cut: CancellationT
     }
 }
 
-/// A connection to the peer port, tagged with its key. It ends when it is cut.
+/// A peer port connection, tagged with its key. Its I/O fails once it is told to close.
 pub(super) struct PeerStream {
     io: TlsStream<TcpStream>,
     caller: PeerCaller,

@@ -1,5 +1,5 @@
-//! Decides, per request and before any service sees it, whether its caller may make it.
-//! The default is no: only `JoinService` is open to keys outside the membership.
+//! Authorizes each request before any service sees it. Requests are denied by default: only
+//! `JoinService` is open to keys outside the membership.
 
 use std::{
     convert::Infallible,
@@ -25,10 +25,10 @@ use crate::{
     peers::{CLUSTER_HEADER, FORMAT_HEADER, Peers},
 };
 
-/// In a refusal: the caller was a member, and the leader knows that it is none any more.
+/// Set on a rejection when the leader knows that the caller has been removed.
 const REMOVED_HEADER: &str = "x-tenure-removed";
 
-/// Whether a leader refuses this node because it was removed.
+/// Returns whether `status` is a leader's report that this node was removed.
 pub(crate) fn says_removed(refusal: &Status) -> bool {
     refusal.code() == Code::PermissionDenied && refusal.metadata().contains_key(REMOVED_HEADER)
 }
@@ -110,7 +110,7 @@ impl GuardLayer {
 
     fn check(&self, request: &Request<Body>) -> Result<(PeerKey, Option<PeerIdentity>), Status> {
         let Some(PeerCaller { key, .. }) = request.extensions().get::<PeerCaller>() else {
-            return Err(Status::unauthenticated("the connection has no proven key"));
+            return Err(Status::unauthenticated("the connection has no authenticated key"));
         };
         let headers = MetadataMap::from_headers(request.headers().clone());
         check_format(&headers)?;
@@ -129,8 +129,9 @@ impl GuardLayer {
         Ok((key.clone(), identity))
     }
 
-    /// A node that was removed while it was away has nobody else who tells it so: its log ends
-    /// before. Who doesn't know the cluster's id never was a member, and learns nothing.
+    /// Returns the error for a non-member. It tells a node that was removed while it was down,
+    /// whose log ends before the removal. A caller without the cluster ID was never a member and
+    /// learns nothing.
     fn refuse_stranger(&self, headers: &MetadataMap) -> Status {
         let mut refusal = Status::permission_denied("this key belongs to no member of the cluster");
         if self.check_cluster(headers).is_ok() && self.handler.leads_quorum() {
@@ -142,7 +143,7 @@ impl GuardLayer {
 
     fn check_cluster(&self, headers: &MetadataMap) -> Result<(), Status> {
         let Some(own) = self.handler.cluster_id() else {
-            return Err(Status::unavailable("this node belongs to no cluster yet"));
+            return Err(Status::unavailable("this node does not belong to a cluster yet"));
         };
         let theirs = headers
             .get_bin(CLUSTER_HEADER)
@@ -153,7 +154,7 @@ impl GuardLayer {
                 "the caller belongs to another cluster",
             )),
             None => Err(Status::failed_precondition(
-                "the caller doesn't say which cluster it belongs to",
+                "the request has no cluster ID",
             )),
         }
     }
@@ -173,11 +174,11 @@ fn check_format(headers: &MetadataMap) -> Result<(), Status> {
     match format {
         Some(format) if (1..=FORMAT).contains(&format) => Ok(()),
         Some(format) => Err(Status::failed_precondition(format!(
-            "the caller writes format {format}, this node reads 1 to {FORMAT}: \
-             upgrade the older of the two"
+            "the caller uses peer protocol version {format}, but this node supports 1 to \
+             {FORMAT}: upgrade the older of the two"
         ))),
         None => Err(Status::failed_precondition(
-            "the caller doesn't say which format it writes",
+            "the request has no peer protocol version",
         )),
     }
 }

@@ -15,7 +15,7 @@ use openraft::{
 use super::{PeerHandler, RaftHandle};
 use crate::types::TypeConfig;
 
-/// Marks an append stream as one of heartbeats. Their responses are no proof of durability, and
+/// Marks an append stream as carrying heartbeats. Their responses do not prove durability, and
 /// their `prev_log_id` is the last entry that the follower acknowledged.
 pub(crate) const HEARTBEAT_HEADER: &str = "x-tenure-heartbeat";
 

@@ -1,5 +1,5 @@
-//! The service for nodes that are not members yet. Whether they may come in is for the handler
-//! to say; here is only what keeps the service from being blocked.
+//! `JoinService`, for nodes that are not members yet. This module limits concurrent calls; the
+//! handler decides whether a node may join.
 
 use std::sync::Arc;
 
@@ -30,21 +30,21 @@ impl Service {
     fn enter(&self, extensions: &Extensions) -> Result<Place<Network>, Status> {
         let caller = extensions.get::<PeerCaller>();
         let from = caller.map_or_else(Network::default, |caller| caller.from);
-        // A member passes on the wishes of others.
+        // Members forward other nodes' requests, so they may use reserved capacity.
         let claim = match extensions.get::<PeerIdentity>() {
             Some(_) => Claim::Any,
             None => Claim::Common,
         };
         self.calls
             .take(from, claim)
-            .map_err(|_| Status::resource_exhausted("too many nodes want to join: try again"))
+            .map_err(|_| Status::resource_exhausted("too many nodes are joining at once; try again"))
     }
 }
 
 fn key_of(extensions: &Extensions) -> Result<Bytes, Status> {
     match extensions.get::<PeerKey>() {
         Some(PeerKey(key)) => Ok(key.clone()),
-        None => Err(Status::unauthenticated("the connection has no proven key")),
+        None => Err(Status::unauthenticated("the connection has no authenticated key")),
     }
 }
 
@@ -72,15 +72,15 @@ impl JoinService for Service {
         let request = request.into_inner();
         if request.format == 0 || request.format > FORMAT {
             return Err(Status::failed_precondition(format!(
-                "the joining node has format {}, this node reads 1 to {FORMAT}: \
-                 upgrade the older of the two",
+                "the joining node uses peer protocol version {}, but this node supports 1 \
+                 to {FORMAT}: upgrade the older of the two",
                 request.format
             )));
         }
-        // Only a member may speak for another key.
+        // Only a member may act for another key.
         if member.is_none() && !request.forwarded_public_key.is_empty() {
             return Err(Status::permission_denied(
-                "only a member passes on the wish of another node to join",
+                "only members may forward a join request",
             ));
         }
         let joined = self.handler.join(key, member, request).await?;

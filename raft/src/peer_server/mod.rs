@@ -1,8 +1,7 @@
-//! The peer port: what other nodes may ask of this one.
+//! The peer port: the gRPC services that other nodes call.
 //!
-//! Every call passes [`guard`](self::guard) first: a key that the membership doesn't hold
-//! may join and nothing else. Must never learn who calls from anything but the TLS
-//! connection.
+//! Every call first passes [`guard`](self::guard), which limits non-member keys to joining. The
+//! caller's identity must come only from the TLS connection.
 
 use std::{future::Future, io, path::Path, sync::Arc, time::Duration};
 
@@ -36,47 +35,47 @@ mod join_service;
 mod raft_service;
 mod receive;
 
-/// Our instance of openraft.
+/// A handle to Tenure's openraft instance.
 pub type RaftHandle = Raft<TypeConfig, StateMachine>;
 
-/// Who calls: in the extensions of every request that a member makes.
+/// The calling member. Added to the extensions of every request from a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerIdentity {
-    /// The member whose key the connection proved.
+    /// The member whose key authenticated the connection.
     pub node_id: NodeId,
 }
 
-/// The key that the caller's connection proved: in the extensions of every request.
+/// The key that authenticated the connection. Added to the extensions of every request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerKey(
     /// DER SubjectPublicKeyInfo.
     pub Bytes,
 );
 
-/// Who is at the other end of a connection, member or not: in the extensions of every request.
+/// The remote end of a connection, member or not. Added to the extensions of every request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerCaller {
-    /// The key that it proved.
+    /// Its authenticated key.
     pub(crate) key: PeerKey,
-    /// Where it calls from.
+    /// Its source network.
     pub(crate) from: Network,
 }
 
-/// The node behind the peer port.
+/// The node's interface to the peer port's services.
 #[async_trait]
 pub trait PeerHandler: Send + Sync + 'static {
-    /// openraft, once the node belongs to a cluster.
+    /// Returns the Raft handle, once the node belongs to a cluster.
     fn raft(&self) -> Option<RaftHandle>;
-    /// The data folder, for snapshots that come in.
+    /// Returns the data directory, in which incoming snapshots are staged.
     fn data_dir(&self) -> &Path;
-    /// The cluster, once the node belongs to one.
+    /// Returns the cluster ID, once the node belongs to a cluster.
     fn cluster_id(&self) -> Option<[u8; 16]>;
-    /// False for one lease after a start: a restart forgets which leader this voter
-    /// promised its lease to, so it must not help another one into office before that
-    /// promise has run out.
+    /// Returns whether this node may vote. It may not for one lease period after starting: a
+    /// restart forgets the lease that it promised, so it must not elect another leader until that
+    /// lease has expired.
     fn votes_allowed(&self) -> bool;
-    /// Whether this node leads and a quorum has answered it within its lease: its word on who is a
-    /// member is the cluster's.
+    /// Returns whether this node leads and a quorum has acknowledged it within its lease, which
+    /// makes its membership authoritative.
     fn leads_quorum(&self) -> bool;
     /// Returns what this node reports to its leader with each append response.
     fn follower_state(&self) -> FollowerState;
@@ -84,20 +83,20 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn disk_stalled(&self) -> bool;
     /// Called when the log lacks an entry that this node has acknowledged to its current leader.
     fn log_reverted(&self, acknowledged: LogId);
-    /// An index that covers everything acknowledged by now, confirmed with a quorum.
+    /// Returns a quorum-confirmed index that covers every write acknowledged so far.
     async fn read_index(&self) -> Result<ReadIndexResponse, Status>;
-    /// How the node is.
+    /// Returns the node's status.
     async fn status(&self) -> PeerStatusResponse;
-    /// A member asks this node to let go of leadership.
+    /// Handles a member's request to transfer leadership to it.
     async fn hand_over(
         &self,
         from: NodeId,
         request: HandOverRequest,
     ) -> Result<HandOverResponse, Status>;
-    /// A challenge for the node that holds `peer_key` and wants to join.
+    /// Returns a join challenge for the node that holds `peer_key`.
     async fn challenge(&self, peer_key: Bytes) -> Result<ChallengeResponse, Status>;
-    /// A node that holds `peer_key` wants to join; or the member `from_member` passes such
-    /// a call on, and the request holds the key of the caller.
+    /// Handles a join request from the holder of `peer_key`. If member `from_member` forwarded it,
+    /// the joining node's key is in the request.
     async fn join(
         &self,
         peer_key: Bytes,
@@ -106,20 +105,20 @@ pub trait PeerHandler: Send + Sync + 'static {
     ) -> Result<JoinResponse, Status>;
 }
 
-/// Why the peer port stopped.
+/// An error that stopped the peer port.
 #[derive(Debug, Error)]
 pub enum ServeError {
-    /// The listener can't be used.
-    #[error("the listener of the peer port failed: {0}")]
+    /// The listener failed.
+    #[error("the peer listener failed: {0}")]
     Listener(#[from] io::Error),
-    /// HTTP/2 could not be served.
+    /// The HTTP/2 server failed.
     #[error("the peer port failed: {0}")]
     Transport(#[from] tonic::transport::Error),
 }
 
-/// Serves the peer port until `shutdown` completes; then lets calls in progress end for a
-/// moment, and cuts the rest. `extra` holds the services of the layer above, for members
-/// only.
+/// Serves the peer port until `shutdown` completes, gives calls in progress a short grace period,
+/// and then closes the remaining connections. `extra` holds the application layer's services, which
+/// are for members only.
 pub async fn serve(
     listener: TcpListener,
     peers: Peers,
@@ -155,7 +154,7 @@ pub async fn serve(
         shutdown.await;
         stop.cancel();
         tokio::time::sleep(Duration::from_millis(limits::PEER_DRAIN_MS)).await;
-        // Replication streams of other nodes never end by themselves.
+        // Inbound replication streams never finish on their own.
         peers.inbound().cut_all();
         std::future::pending::<()>().await;
     };

@@ -1,7 +1,6 @@
-//! `RaftService`: hands what members send to openraft.
+//! `RaftService`: passes members' messages to openraft.
 //!
-//! A member speaks for itself alone: votes and leaderships in a message must be the
-//! caller's own.
+//! A member may act only for itself: any vote or leader ID in a message must be the caller's own.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -31,7 +30,7 @@ pub(super) struct Service {
     receiver: Receiver,
 }
 
-/// The caller of one request or stream; asked again for each message of a stream.
+/// The member that made a request. It is rechecked for each message of a stream.
 #[derive(Clone)]
 pub(super) struct Caller {
     peers: Peers,
@@ -46,18 +45,18 @@ impl Caller {
             Ok(())
         } else {
             Err(Status::permission_denied(
-                "this key belongs to no member of the cluster any more",
+                "the caller's key is no longer in the cluster's membership",
             ))
         }
     }
 
-    /// Fails for a vote of somebody else.
+    /// Fails if `vote` is for another node.
     pub(super) fn owns(&self, vote: &Vote) -> Result<(), Status> {
         if vote.leader_id.voted_for == self.node_id {
             Ok(())
         } else {
             Err(Status::permission_denied(format!(
-                "node {} can't speak for node {}",
+                "node {} cannot act for node {}",
                 self.node_id, vote.leader_id.voted_for
             )))
         }
@@ -74,7 +73,7 @@ impl Service {
     }
 
     fn caller(&self, extensions: &Extensions) -> Result<Caller, Status> {
-        // The guard let the request through, so both are there.
+        // The guard has admitted the request, so both are present.
         match (
             extensions.get::<PeerIdentity>(),
             extensions.get::<PeerKey>(),
@@ -84,14 +83,14 @@ impl Service {
                 key: key.clone(),
                 node_id: identity.node_id,
             }),
-            _ => Err(Status::unauthenticated("the caller is not known")),
+            _ => Err(Status::unauthenticated("the caller is not authenticated")),
         }
     }
 
     fn raft(&self) -> Result<RaftHandle, Status> {
         self.handler
             .raft()
-            .ok_or_else(|| Status::unavailable("this node belongs to no cluster yet"))
+            .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))
     }
 
     fn vote_request(
@@ -99,7 +98,7 @@ impl Service {
         request: &Request<VoteRequest>,
     ) -> Result<openraft::raft::VoteRequest<TypeConfig>, Status> {
         if !self.handler.votes_allowed() {
-            return Err(Status::unavailable("this node does not vote right now"));
+            return Err(Status::unavailable("this node is temporarily not voting"));
         }
         let rpc = wire::vote_request_from_proto(request.get_ref()).map_err(invalid)?;
         self.caller(request.extensions())?.owns(&rpc.vote)?;
@@ -107,7 +106,7 @@ impl Service {
     }
 }
 
-/// A message that can't be understood.
+/// Returns the status for an undecodable message.
 pub(super) fn invalid(error: CodecError) -> Status {
     match error {
         CodecError::NewerFormat { .. } => Status::failed_precondition(error.to_string()),
@@ -115,13 +114,13 @@ pub(super) fn invalid(error: CodecError) -> Status {
     }
 }
 
-/// openraft has stopped.
+/// Returns the status for a stopped Raft instance.
 pub(super) fn stopped(error: impl std::fmt::Display) -> Status {
-    Status::unavailable(format!("raft has stopped on this node: {error}"))
+    Status::unavailable(format!("Raft has stopped on this node: {error}"))
 }
 
-/// The requests of an append stream up to the first that can't be accepted; why that is, is
-/// left in `failure`.
+/// Yields an append stream's requests up to the first invalid one, whose error is sent to
+/// `failure`.
 fn accepted_requests(
     inbound: Streaming<AppendRequest>,
     caller: Caller,
@@ -134,7 +133,7 @@ fn accepted_requests(
             let rpc = wire::append_request_from_proto(message).map_err(invalid)?;
             caller.owns(&rpc.vote)?;
             if !rpc.vote.committed {
-                return Err(Status::invalid_argument("only a leader appends"));
+                return Err(Status::invalid_argument("only a leader may append entries"));
             }
             Ok(rpc)
         };
@@ -146,7 +145,7 @@ fn accepted_requests(
         match next {
             Ok(rpc) => Some((rpc, Some((inbound, caller, failure)))),
             Err(status) => {
-                // When nobody waits for the reason, the caller has gone.
+                // The send fails only if the caller has disconnected.
                 let _ = failure.send(status);
                 None
             }
@@ -188,7 +187,7 @@ impl RaftService for Service {
             }),
             Err(fatal) => Err(stopped(fatal)),
         });
-        // After the answers to all that was accepted: why the rest wasn't.
+        // Send the error after the responses to all accepted requests.
         let reason = stream::once(failed).filter_map(async |status| status.ok().map(Err));
         Ok(Response::new(Box::pin(answers.chain(reason))))
     }
@@ -231,7 +230,7 @@ impl RaftService for Service {
         let cluster_id = self
             .handler
             .cluster_id()
-            .ok_or_else(|| Status::unavailable("this node belongs to no cluster yet"))?;
+            .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         let vote = self
             .receiver
             .receive(
@@ -262,7 +261,7 @@ impl RaftService for Service {
             self.peers.listens_at(caller, listens_at);
         }
         let mut status = self.handler.status().await;
-        // For members whose own log is behind: they may not know the leader yet.
+        // Include the membership for members whose log is behind and may lack the leader.
         status.membership = self.handler.raft().map(|raft| {
             let metrics = raft.server_metrics();
             let stored = metrics.borrow_watched().membership_config.clone();

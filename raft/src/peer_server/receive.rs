@@ -1,5 +1,5 @@
-//! Receives a snapshot: everything about it is verified before openraft sees it, for
-//! openraft stops the process over a snapshot that can't be.
+//! Receives a snapshot. It is fully verified before openraft sees it, because openraft stops the
+//! process on an invalid snapshot.
 
 use std::{
     path::Path,
@@ -24,7 +24,7 @@ use crate::{
     types::{SnapshotMeta, TypeConfig, Vote},
 };
 
-/// Receives one snapshot at a time: a newer one ends the one before it.
+/// Receives one snapshot at a time. A newer transfer cancels the current one.
 #[derive(Default)]
 pub(super) struct Receiver {
     current: Mutex<Option<Transfer>>,
@@ -36,7 +36,7 @@ struct Transfer {
 }
 
 impl Receiver {
-    /// Answers with this node's vote, once the snapshot is installed or because that vote
+    /// Receives and installs a snapshot, and returns this node's vote. Returns early if that vote
     /// is higher than the sender's.
     pub(super) async fn receive(
         &self,
@@ -50,7 +50,7 @@ impl Receiver {
             Some(Part::Header(header)) => header,
             _ => {
                 return Err(Status::invalid_argument(
-                    "a snapshot starts with its header",
+                    "a snapshot must start with its header",
                 ));
             }
         };
@@ -62,14 +62,14 @@ impl Receiver {
         let staged = tokio::select! {
             staged = stage(data_dir, cluster_id, header, chunks, caller) => staged?,
             () = superseded.cancelled() => {
-                return Err(Status::aborted("a newer transfer has taken over"));
+                return Err(Status::aborted("superseded by a newer snapshot transfer"));
             }
         };
-        // Time has passed.
+        // Check again, because the vote or commit index may have changed during the transfer.
         match refusal(raft, vote, &meta).await {
             Ok(None) => {}
             refused => {
-                // The files serve nobody.
+                // Discard the received files.
                 staged.snapshot.supersede();
                 return refused.map(|higher| higher.unwrap_or(vote));
             }
@@ -81,12 +81,12 @@ impl Receiver {
         Ok(response.vote)
     }
 
-    /// Takes the place of the transfer in progress, unless that one has a newer leader.
+    /// Cancels and replaces the current transfer, unless that one is from a newer leader.
     fn begin(&self, vote: Vote) -> Result<CancellationToken, Status> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(before) = current.as_ref() {
             if before.vote.leader_id.term > vote.leader_id.term {
-                return Err(Status::aborted("a newer leader sends a snapshot"));
+                return Err(Status::aborted("a newer leader is already sending a snapshot"));
             }
             before.superseded.cancel();
         }
@@ -99,7 +99,7 @@ impl Receiver {
     }
 }
 
-/// The next message, within the idle deadline, from a caller that is still a member.
+/// Returns the next chunk. Fails after the idle timeout, or if the caller is no longer a member.
 async fn next(
     chunks: &mut Streaming<SnapshotChunk>,
     caller: &Caller,
@@ -107,8 +107,8 @@ async fn next(
     let limit = Duration::from_millis(SNAPSHOT_IDLE_MS);
     let chunk = timeout(limit, chunks.message())
         .await
-        .map_err(|_| Status::deadline_exceeded("the snapshot stream stands still"))??
-        .ok_or_else(|| Status::aborted("the snapshot stream broke off"))?;
+        .map_err(|_| Status::deadline_exceeded("the snapshot stream stalled"))??
+        .ok_or_else(|| Status::aborted("the snapshot stream ended early"))?;
     caller.check()?;
     Ok(chunk)
 }
@@ -138,14 +138,14 @@ fn check_header(
         .is_some_and(|last| last.committed_leader_id().term > vote.leader_id.term);
     if !vote.committed || covers_nothing || beyond_its_leader {
         return Err(Status::invalid_argument(
-            "no leader owns a snapshot with this vote and log id",
+            "the snapshot's vote and log ID cannot come from a leader",
         ));
     }
     Ok((vote, meta))
 }
 
-/// This node's vote when it is higher than the sender's; an error for a snapshot that
-/// contradicts what is committed here.
+/// Returns this node's vote if it is higher than the sender's. Fails if the snapshot conflicts with
+/// locally committed entries.
 async fn refusal(
     raft: &RaftHandle,
     vote: Vote,
@@ -163,13 +163,13 @@ async fn refusal(
         && last.index() <= committed.index()
     {
         return Err(Status::failed_precondition(
-            "the snapshot contradicts what is committed on this node",
+            "the snapshot conflicts with entries committed on this node",
         ));
     }
     Ok(None)
 }
 
-/// Writes the files of a snapshot beside the state, and verifies them.
+/// Writes a snapshot's files to a staging directory and verifies them.
 async fn stage(
     data_dir: &Path,
     cluster_id: [u8; 16],
@@ -181,7 +181,7 @@ async fn stage(
     let begun =
         tokio::task::spawn_blocking(move || Import::begin(&data_dir, cluster_id, &header)).await;
     let import = begun
-        .map_err(|_| Status::internal("receiving the snapshot broke off"))?
+        .map_err(|_| Status::internal("the snapshot import task failed"))?
         .map_err(refused)?;
     let mut incoming = Incoming(Some(import));
     loop {
@@ -199,8 +199,7 @@ async fn stage(
 
 type StagedSnapshot = SnapshotOf<TypeConfig, SnapshotDir>;
 
-/// An import that is in progress. When the transfer breaks off, its files are removed off
-/// the reactor.
+/// An import in progress. If the transfer fails, its files are removed on a blocking thread.
 struct Incoming(Option<Import>);
 
 impl Incoming {
@@ -218,14 +217,14 @@ impl Drop for Incoming {
 }
 
 fn given_up() -> Status {
-    Status::internal("the snapshot that comes in was given up")
+    Status::internal("the snapshot import was abandoned")
 }
 
 fn refused(error: ImportError) -> Status {
-    tracing::warn!(%error, "a snapshot could not be received");
+    tracing::warn!(%error, "failed to receive a snapshot");
     match error {
         ImportError::OtherCluster => Status::failed_precondition(error.to_string()),
         ImportError::Codec(error) => invalid(error),
-        _ => Status::data_loss(format!("receiving the snapshot failed: {error}")),
+        _ => Status::data_loss(format!("failed to receive the snapshot: {error}")),
     }
 }

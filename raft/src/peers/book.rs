@@ -1,6 +1,6 @@
-//! Where members may be listening. An address is a hint: whoever answers there has to prove the
-//! member's key, so that a wrong one costs a try and nothing else. It is kept in memory, and the
-//! membership needs no commit for a member to be found again.
+//! The in-memory address book. An address is only a hint: the server there must hold the member's
+//! key, so a wrong address costs one failed attempt. A member that moved can be found again without
+//! a commit.
 
 use std::{
     collections::HashMap,
@@ -12,27 +12,27 @@ use bytes::Bytes;
 use super::lock;
 use crate::limits::{NODE_ADDRESS_BYTES_MAX, PEER_ADDRESSES_MAX};
 
-/// Addresses by the key (DER SubjectPublicKeyInfo) of who may be there. A handle.
+/// A shared handle to the candidate addresses for each key (DER SubjectPublicKeyInfo).
 #[derive(Clone, Default)]
 pub(super) struct AddressBook(Arc<Mutex<HashMap<Bytes, Hints>>>);
 
 #[derive(Default)]
 struct Hints {
-    /// Where the member proved its key, or said over a proven connection that it listens.
-    /// The newest first.
+    /// Addresses at which the member authenticated, or that it reported over an authenticated
+    /// connection. Newest first.
     proven: Vec<String>,
-    /// Where other members say that it is.
+    /// Addresses reported by other members.
     heard: Vec<String>,
 }
 
-/// Whether this may be a name or an address of a node: 1 to [`NODE_ADDRESS_BYTES_MAX`] printable
-/// ASCII characters without spaces.
+/// Returns whether `text` is a valid node name or address: 1 to [`NODE_ADDRESS_BYTES_MAX`]
+/// printable ASCII characters without spaces.
 pub(crate) fn is_word(text: &str) -> bool {
     let fits = (1..=NODE_ADDRESS_BYTES_MAX).contains(&text.len());
     fits && text.chars().all(|c| c.is_ascii_graphic())
 }
 
-/// Puts `address` in front, and forgets the last of too many.
+/// Moves or inserts `address` at the front, and drops the oldest beyond the limit.
 fn put_first(addresses: &mut Vec<String>, address: &str) {
     addresses.retain(|known| known != address);
     addresses.insert(0, address.to_owned());
@@ -40,15 +40,15 @@ fn put_first(addresses: &mut Vec<String>, address: &str) {
 }
 
 impl AddressBook {
-    /// The holder of `key` was reached at `address`: it is called there first.
+    /// Records a successful connection, so that `address` is tried first next time.
     pub(super) fn reached(&self, key: &Bytes, address: &str) {
         let mut book = lock(&self.0);
         put_first(&mut book.entry(key.clone()).or_default().proven, address);
     }
 
-    /// The holder of `key` says that it listens at `address`, or was seen there. A new address is
-    /// tried first; a known one keeps its place, for another one may be what works from here.
-    /// Whether it is new.
+    /// Records an address that the holder of `key` reported or was found at, and returns whether it
+    /// is new. A new address is tried first. A known one keeps its position, because another may
+    /// work better from this node.
     pub(super) fn add(&self, key: &Bytes, address: &str) -> bool {
         let mut book = lock(&self.0);
         let hints = book.entry(key.clone()).or_default();
@@ -59,7 +59,7 @@ impl AddressBook {
         is_new
     }
 
-    /// Another member says that the holder of `key` is at `address`.
+    /// Records an address that another member reported for the holder of `key`.
     pub(super) fn heard(&self, key: &Bytes, address: &str) {
         if !is_word(address) {
             return;
@@ -69,12 +69,12 @@ impl AddressBook {
         put_first(&mut hints.heard, address);
     }
 
-    /// Where the holder of `key` was found last.
+    /// Returns the most recently verified address for `key`.
     pub(super) fn proven(&self, key: &Bytes) -> Option<String> {
         lock(&self.0).get(key)?.proven.first().cloned()
     }
 
-    /// All places to look for the holder of `key`, the likeliest first. `listed` is that of the
+    /// Returns all candidate addresses for `key`, most likely first. `listed` is the one in the
     /// membership.
     pub(super) fn places(&self, key: &Bytes, listed: &str) -> Vec<String> {
         let book = lock(&self.0);
@@ -94,7 +94,7 @@ impl AddressBook {
         places
     }
 
-    /// Forgets everybody for whom `keep` doesn't hold.
+    /// Removes the keys for which `keep` returns `false`.
     pub(super) fn retain(&self, keep: impl Fn(&Bytes) -> bool) {
         lock(&self.0).retain(|key, _| keep(key));
     }
@@ -113,7 +113,7 @@ mod tests {
         book.heard(&KEY, "heard:1");
         assert!(book.add(&KEY, "old:1"));
         assert!(book.add(&KEY, "new:1"));
-        assert!(!book.add(&KEY, "old:1"), "no news");
+        assert!(!book.add(&KEY, "old:1"), "already known");
         let places = book.places(&KEY, "listed:1");
         assert_eq!(places, ["new:1", "old:1", "listed:1", "heard:1"]);
         assert_eq!(book.places(&KEY, "old:1"), ["new:1", "old:1", "heard:1"]);

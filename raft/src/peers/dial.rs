@@ -18,15 +18,15 @@ use tower::service_fn;
 use super::{Lane, book::AddressBook};
 use crate::{limits, tls};
 
-/// Authority of every request on the peer port; where a channel leads is its own business.
+/// The URI authority of every peer request. The connector chooses the real address.
 const ORIGIN: &str = "http://tenure-peer";
 
-/// Where a channel leads.
+/// The destination of a channel.
 #[derive(Clone)]
 pub(super) enum Place {
-    /// To one address.
+    /// A fixed address.
     Address(Arc<str>),
-    /// To the holder of a key, wherever the book has it, or at the address of the membership.
+    /// A member, at any address in the address book or the membership.
     Member {
         book: AddressBook,
         public_key: Bytes,
@@ -52,7 +52,7 @@ impl Place {
     }
 }
 
-/// A channel that connects when it is used.
+/// Returns a channel that connects on first use.
 pub(super) fn lazy_channel(place: Place, config: Arc<ClientConfig>, lane: Lane) -> Channel {
     let keepalive_timeout_ms = match lane {
         Lane::Calls => limits::PEER_KEEPALIVE_TIMEOUT_MS,
@@ -71,19 +71,19 @@ pub(super) fn lazy_channel(place: Place, config: Arc<ClientConfig>, lane: Lane) 
         }))
 }
 
-/// Connects once and tells which key the other side holds.
+/// Connects once and returns the peer's public key.
 pub(super) async fn probe(address: &str, config: Arc<ClientConfig>) -> io::Result<Bytes> {
     let stream = connect(address, config).await?;
     let (_, session) = stream.get_ref();
     let certificate = session
         .peer_certificates()
         .and_then(<[_]>::first)
-        .ok_or_else(|| io::Error::other("the peer showed no certificate"))?;
+        .ok_or_else(|| io::Error::other("the peer presented no certificate"))?;
     tls::public_key_of(certificate).map_err(io::Error::other)
 }
 
-/// Connects to the first of these addresses at which the right key is proven: the next one is tried
-/// when one fails, or takes long.
+/// Connects to the first address that presents the pinned key. The next address is tried when an
+/// attempt fails or is slow.
 async fn connect_to_any(
     addresses: Vec<String>,
     config: Arc<ClientConfig>,
@@ -127,8 +127,7 @@ async fn connect(address: &str, config: Arc<ClientConfig>) -> io::Result<TlsStre
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// No delay for small messages, and an early end for a connection whose data nobody
-/// acknowledges.
+/// Disables Nagle's algorithm, and sets a short timeout for unacknowledged data.
 pub(crate) fn tune(tcp: &TcpStream) -> io::Result<()> {
     tcp.set_nodelay(true)?;
     #[cfg(target_os = "linux")]

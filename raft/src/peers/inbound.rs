@@ -1,5 +1,5 @@
-//! The connections that others hold to this node: counted, bounded, and cut when their key
-//! leaves the membership.
+//! Tracks and limits inbound peer connections, and closes them when their key leaves the
+//! membership.
 
 use std::{
     collections::HashMap,
@@ -17,33 +17,33 @@ use tokio_util::sync::CancellationToken;
 use super::lock;
 use crate::{limits, types::NodeId};
 
-/// Events that a slow reader of disconnects may be behind before it loses some.
+/// Disconnect events buffered for a slow subscriber before it misses some.
 const DISCONNECT_EVENTS_MAX: usize = 64;
 
 /// All connections to the peer port of this node.
 pub(crate) struct Inbound {
     next: AtomicU64,
     connections: Mutex<HashMap<u64, Connection>>,
-    /// Where members have called from last.
+    /// The network that each member last connected from.
     networks: Mutex<HashMap<NodeId, Network>>,
     disconnects: broadcast::Sender<NodeId>,
 }
 
 struct Connection {
     public_key: Bytes,
-    /// The member whose key it was when the connection was made.
+    /// The member that held the key when the connection was accepted.
     member: Option<NodeId>,
     cut: CancellationToken,
 }
 
-/// What the accept loop may do with a connection.
+/// The result of admitting a connection.
 pub(crate) enum Admission {
     Admitted(InboundSlot),
-    /// Too many connections of this member.
+    /// The member has too many connections.
     Full,
 }
 
-/// A place among the connections, given up on drop.
+/// A registered connection. It is deregistered on drop.
 pub(crate) struct InboundSlot {
     inbound: Arc<Inbound>,
     id: u64,
@@ -94,17 +94,17 @@ impl Inbound {
         })
     }
 
-    /// Whether a member has called from there.
+    /// Returns whether a member has connected from `network`.
     pub(crate) fn knows(&self, network: Network) -> bool {
         lock(&self.networks).values().any(|known| *known == network)
     }
 
-    /// Forgets where others than these have called from.
+    /// Forgets the networks of nodes that are no longer members.
     pub(super) fn know_only(&self, is_member: impl Fn(NodeId) -> bool) {
         lock(&self.networks).retain(|id, _| is_member(*id));
     }
 
-    /// Ends all connections of a key.
+    /// Closes all connections of a key.
     pub(super) fn cut(&self, public_key: &Bytes) {
         for connection in lock(&self.connections).values() {
             if connection.public_key == *public_key {
@@ -113,7 +113,7 @@ impl Inbound {
         }
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn cut_all(&self) {
         for connection in lock(&self.connections).values() {
             connection.cut.cancel();
@@ -126,7 +126,7 @@ impl Inbound {
 }
 
 impl InboundSlot {
-    /// Cancelled when the connection must end.
+    /// Returns a token that is cancelled when the connection must close.
     pub(crate) fn cut(&self) -> &CancellationToken {
         &self.cut
     }
@@ -134,7 +134,7 @@ impl InboundSlot {
 
 impl Drop for InboundSlot {
     fn drop(&mut self) {
-        // Whoever waits to cut this connection need not wait on.
+        // Wake any task that is waiting to close this connection.
         self.cut.cancel();
         let mut connections = lock(&self.inbound.connections);
         let Some(Connection {
@@ -145,7 +145,7 @@ impl Drop for InboundSlot {
             return;
         };
         if !connections.values().any(|c| c.member == Some(member)) {
-            // Nobody listening is fine.
+            // There may be no subscribers.
             let _ = self.inbound.disconnects.send(member);
         }
     }

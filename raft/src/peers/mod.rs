@@ -1,8 +1,6 @@
-//! The members as this node knows them: which keys may speak (the trust store), the
-//! connections to them, and the connections that they hold to this node.
+//! This node's view of the members: the trusted keys, and the outbound and inbound connections.
 //!
-//! Must never trust a key for any other reason than that a membership of the cluster
-//! holds it.
+//! A key must be trusted only because it is in a membership of this cluster.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -43,54 +41,53 @@ pub use stamp::Stamp;
 pub(crate) use stamp::{CLUSTER_HEADER, FORMAT_HEADER};
 use trust::{Knowledge, Trust, members_of};
 
-/// A channel to a peer. It connects when it is first used, connects again after a failure,
-/// and marks each call with the cluster id and the format version.
+/// A channel to a peer. It connects on first use, reconnects after a failure, and adds the cluster
+/// ID and protocol version to each call.
 pub type PeerChannel = InterceptedService<Channel, Stamp>;
 
-/// Why a peer can't be called.
+/// An error from connecting to a peer.
 #[derive(Debug, Error)]
 pub enum PeerError {
-    /// Nobody by this id is known.
+    /// No member has this ID.
     #[error("node {0} is not a member")]
     Unknown(NodeId),
     /// TLS could not be set up.
-    #[error("setting up TLS failed: {0}")]
+    #[error("failed to set up TLS: {0}")]
     Tls(#[from] rustls::Error),
-    /// No connection, or the peer didn't hold the expected key.
-    #[error("connecting to {address} failed: {source}")]
+    /// The connection failed, or the peer has an unexpected key.
+    #[error("failed to connect to {address}: {source}")]
     Connect {
-        /// Where.
+        /// The peer's address.
         address: String,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// The key that a node which is about to join expects of the cluster.
+/// The key that a joining node expects from the member it contacts.
 #[derive(Clone, Debug)]
 pub enum JoinPin {
-    /// One of these SHA-256 fingerprints (a join token carries them).
+    /// Any key with one of these SHA-256 fingerprints, taken from a join token.
     Fingerprints(Vec<[u8; 32]>),
-    /// Any. The caller must check by the join challenge whom it talks to, and send no
-    /// secret before.
+    /// Any key. The caller must authenticate the peer through the join challenge before it sends
+    /// any secret.
     Unpinned,
 }
 
-/// Connections to a peer are kept apart by what they carry, so that bytes of one kind never
-/// stand in line before another.
+/// A class of peer traffic. Each class has its own connection, to avoid head-of-line blocking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
     /// Heartbeats, votes and other small calls.
     Calls,
     /// Client requests that a standby forwards.
     Forward,
-    /// Replication of the log.
+    /// Log replication.
     Log,
     /// Snapshots.
     Snapshot,
 }
 
-/// The members, their keys and the connections. A handle: clones share everything.
+/// A shared handle to the members, their keys and the connections.
 #[derive(Clone)]
 pub struct Peers {
     shared: Arc<Shared>,
@@ -123,13 +120,13 @@ impl fmt::Debug for Peers {
     }
 }
 
-/// Nothing that runs under these locks can panic half-way through a change.
+/// Ignores poisoning: code that holds these locks cannot panic midway.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Peers {
-    /// Knows nobody yet, so that nobody may speak.
+    /// Creates an empty set of peers that trusts no key.
     pub fn new(key: Arc<NodeKey>, options: PeerTlsOptions) -> Result<Self, TlsError> {
         Ok(Self {
             shared: Arc::new(Shared {
@@ -147,35 +144,34 @@ impl Peers {
         })
     }
 
-    /// The cluster that this node belongs to; every call names it from now on.
+    /// Sets the cluster ID, which is sent with every later call.
     pub fn set_cluster_id(&self, cluster_id: [u8; 16]) {
         self.shared.cluster_id.store(Some(Arc::new(cluster_id)));
     }
 
-    /// The cluster that this node belongs to.
+    /// Returns the cluster ID.
     pub fn cluster_id(&self) -> Option<[u8; 16]> {
         self.shared.cluster_id.load().as_deref().copied()
     }
 
-    /// This node's own id, once it is a member.
+    /// Returns this node's ID, once it is a member.
     pub fn own_id(&self) -> Option<NodeId> {
         self.member_by_key(&self.shared.own_key)
     }
 
-    /// Replaces what is known of the members; the word of the cluster for a node whose own
-    /// log doesn't know them yet. See [`Peers::follow`].
+    /// Replaces the known members with those from a join response, until the local log has a
+    /// membership. See [`Peers::follow`].
     pub fn update(&self, members: &BTreeMap<NodeId, Member>) {
         self.learn(|knowledge, own_key| knowledge.set_own(members.clone(), None, own_key));
     }
 
-    /// Follows the membership in this node's own log. From here on exactly these keys may
-    /// speak (and those of newer members that a known one has told of): connections of keys
-    /// that are gone are cut, with all their streams.
+    /// Adopts the membership in the local log. Only its keys are trusted from now on, plus those of
+    /// newer members that a known member has reported. Connections from removed keys are closed.
     ///
-    /// Once this node has seen itself among the members, a membership without it is passed
-    /// over: the log of a new node goes through the memberships of old while it catches up.
+    /// Once this node has been in a membership, memberships without it are ignored, because a new
+    /// node replays old memberships while it catches up.
     ///
-    /// While two nodes claim one key, it speaks for the one with the higher id.
+    /// If two nodes have the same key, it identifies the one with the higher ID.
     pub fn follow(&self, stored: &StoredMembership) {
         let members = members_of(stored);
         self.learn(|knowledge, own_key| {
@@ -183,7 +179,7 @@ impl Peers {
         });
     }
 
-    /// Takes in what another member says of the membership; true if that was news.
+    /// Merges a membership reported by another member. Returns whether it was newer.
     fn hear(&self, stored: &StoredMembership) -> bool {
         self.learn(|knowledge, own_key| knowledge.hear(stored, own_key))
     }
@@ -202,7 +198,7 @@ impl Peers {
         self.progress().retain(|id| now.members.contains_key(&id));
         self.shared.book.retain(|key| now.by_key.contains_key(key));
         for (key, id) in &before.by_key {
-            // A key that passed to another id starts over too: streams carry their id.
+            // Also reconnect a key that moved to another ID, because open streams carry the old ID.
             if now.by_key.get(key) != Some(id) {
                 inbound.cut(key);
             }
@@ -210,7 +206,7 @@ impl Peers {
         changed
     }
 
-    /// All known members but this node.
+    /// Returns all known members except this node.
     fn others(&self) -> Vec<NodeId> {
         let trust = self.shared.trust.load();
         let others = trust.members.iter();
@@ -220,23 +216,23 @@ impl Peers {
             .collect()
     }
 
-    /// Which member holds this key (DER SubjectPublicKeyInfo).
+    /// Returns the member that holds this key (DER SubjectPublicKeyInfo).
     pub fn member_by_key(&self, public_key: &[u8]) -> Option<NodeId> {
         self.shared.trust.load().by_key.get(public_key).copied()
     }
 
-    /// What is known of a member.
+    /// Returns a member by its ID.
     pub fn member(&self, id: NodeId) -> Option<Member> {
         self.shared.trust.load().members.get(&id).cloned()
     }
 
-    /// The channel to a member for calls. It is the same one until the member's address or
-    /// key changes, and leads to the member wherever it was found.
+    /// Returns the channel for forwarding calls to a member. It is reused until the member's
+    /// address or key changes, and connects to any address at which the member was found.
     pub fn channel(&self, id: NodeId) -> Result<PeerChannel, PeerError> {
         self.lane(id, None, Lane::Forward)
     }
 
-    /// A client for the calls of `RaftService` on a member.
+    /// Returns a `RaftService` client for a member.
     pub fn raft_client(&self, id: NodeId) -> Result<RaftServiceClient<PeerChannel>, PeerError> {
         self.raft_client_on(id, None, Lane::Calls)
     }
@@ -252,9 +248,9 @@ impl Peers {
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX))
     }
 
-    /// The channel to a member for one kind of traffic. openraft may know a member (from an
-    /// entry that isn't committed) before the trust store does: then `fallback` says where
-    /// it is. That opens a connection **to** it and lets it say nothing here.
+    /// Returns the channel to a member for one lane. openraft may learn of a member from an
+    /// uncommitted entry before the trust store does; `fallback` then supplies its address and key.
+    /// That allows only outbound connections to it.
     fn lane(
         &self,
         id: NodeId,
@@ -293,8 +289,8 @@ impl Peers {
         Ok(channel)
     }
 
-    /// Connects to a node of a cluster that this one is about to join, and tells which key
-    /// it holds. The channel stays with that key when it has to connect again.
+    /// Connects to a member of the cluster that this node is joining, and returns the channel and
+    /// the member's key. Reconnections are pinned to that key.
     pub async fn join_channel(
         &self,
         address: &str,
@@ -315,8 +311,7 @@ impl Peers {
         Ok((InterceptedService::new(channel, self.stamp()), public_key))
     }
 
-    /// A member says over its own connection where it listens, or was seen there: it is looked for
-    /// there from now on.
+    /// Records an address that a member reported itself or was found at.
     pub(crate) fn listens_at(&self, id: NodeId, address: &str) {
         let Some(member) = self.member(id) else {
             return;
@@ -327,12 +322,12 @@ impl Peers {
                 node = id,
                 name = member.name,
                 address,
-                "a member has another address"
+                "found a member at a new address"
             );
         }
     }
 
-    /// Takes in where another member says that others are.
+    /// Records member addresses that another member reported.
     pub(crate) fn hear_of(&self, addresses: &[PeerAddress]) {
         for told in addresses {
             if self.member_by_key(&told.public_key).is_some() {
@@ -341,7 +336,8 @@ impl Peers {
         }
     }
 
-    /// Where this node has found the others itself, for members that look for them.
+    /// Returns the addresses at which this node has verified other members, to share with its
+    /// peers.
     pub(crate) fn found(&self) -> Vec<PeerAddress> {
         let trust = self.shared.trust.load();
         let keys = trust.by_key.keys();
@@ -354,7 +350,7 @@ impl Peers {
         found.collect()
     }
 
-    /// Looks who is at `address`.
+    /// Connects to `address`, and records it if a member is there.
     pub(crate) async fn look_at(&self, address: &str) {
         let Ok(config) = self.shared.tls.client(Pin::Any) else {
             return;
@@ -368,13 +364,13 @@ impl Peers {
         }
     }
 
-    /// Counts the calls that were refused because their key isn't in the membership.
+    /// Subscribes to the number of calls rejected because their key is not in the membership.
     pub fn refusals(&self) -> watch::Receiver<u64> {
         self.shared.refusals.subscribe()
     }
 
-    /// Tells the id of a member when the last of its connections to this node has closed:
-    /// its process died or was cut off, long before a timeout says so.
+    /// Subscribes to the IDs of members whose last inbound connection has closed. This reveals a
+    /// dead or partitioned process well before a timeout.
     pub fn disconnects(&self) -> tokio::sync::broadcast::Receiver<NodeId> {
         self.shared.inbound.disconnects()
     }

@@ -1,6 +1,6 @@
-//! Learns of new members from known ones. A node that was away while members changed
-//! refuses calls of those that it doesn't know, a new leader's too; after a refusal it asks
-//! the members that it does know what the membership is now.
+//! Learns of new members from known ones. A node that was down during a membership change rejects
+//! calls from the new members, possibly including the leader. After such a rejection, it fetches
+//! the current membership from the members it knows.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::{
     types::{NodeId, StoredMembership},
 };
 
-/// Runs for as long as the peer port is served. However many strangers call, known members
-/// are asked no more often than the interval says.
+/// Refreshes the membership after rejected calls, at most once per interval. Runs as long as the
+/// peer port is served.
 pub(crate) async fn follow_refusals(peers: Peers) {
     let mut refusals = peers.refusals();
     while refusals.changed().await.is_ok() {
@@ -32,7 +32,7 @@ async fn ask_members(peers: &Peers) {
         if peers.hear(&stored) {
             tracing::info!(
                 at = ?stored.log_id(),
-                "learned from another member of a newer membership than the own log's"
+                "a peer reported a membership that is newer than the local log's"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! What every call between nodes says about its sender: the cluster and the format version.
+//! The metadata sent with every peer call: the cluster ID and the protocol version.
 
 use std::sync::Arc;
 
@@ -11,12 +11,12 @@ use tonic::{
 
 use crate::limits::FORMAT;
 
-/// Metadata that holds the 16 bytes of the cluster id.
+/// Metadata key of the 16-byte cluster ID.
 pub(crate) const CLUSTER_HEADER: &str = "x-tenure-cluster-bin";
-/// Metadata that holds the format version that the sender writes.
+/// Metadata key of the sender's protocol version.
 pub(crate) const FORMAT_HEADER: &str = "x-tenure-format";
 
-/// Marks outgoing calls with the cluster id, once there is one, and the format version.
+/// An interceptor that adds the protocol version and, once known, the cluster ID to outbound calls.
 #[derive(Clone)]
 pub struct Stamp {
     cluster_id: Arc<ArcSwapOption<[u8; 16]>>,

@@ -1,9 +1,9 @@
-//! Which keys may speak, worked out of what is known of the membership. Pure.
+//! Derives the trusted keys from the known memberships. No I/O.
 //!
-//! A node's own log is the source. But a node that was away while members changed doesn't
-//! know a new leader's key, and without that leader its log never learns it. So it also
-//! believes members that it does know (`super::refresh`): what they tell is **added** for
-//! as long as it is newer than the node's own log, and takes no right from anyone.
+//! The local log is the primary source. However, a node that was down during a membership change
+//! may not know the new leader's key, and its log cannot catch up without that leader. It therefore
+//! also accepts memberships from members it knows (`super::refresh`). These only **add** keys, and
+//! only while they are newer than the local log.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,7 +13,7 @@ use crate::types::{LogId, Member, NodeId, StoredMembership};
 
 type Members = BTreeMap<NodeId, Member>;
 
-/// What this node knows of the membership, and from where.
+/// The memberships that this node knows: its own, and a newer one reported by a peer.
 #[derive(Default)]
 pub(super) struct Knowledge {
     own: Members,
@@ -29,15 +29,14 @@ pub(super) struct Trust {
 }
 
 impl Knowledge {
-    /// From this node's own log, or from the answer to its wish to join (no log id then).
+    /// Sets the membership from the local log, or from a join response (with no log ID).
     ///
-    /// Once the node has seen itself among the members, a membership without it is passed
-    /// over: while the log of a new node catches up it goes through the memberships of
-    /// old, and by those the leader that sends the log might be a stranger. (A node that
-    /// was removed has nobody to keep out.)
+    /// Once this node has been in a membership, memberships without it are ignored. A new node
+    /// replays old memberships while it catches up, and those may not include the current leader. A
+    /// removed node has nothing left to protect.
     pub(super) fn set_own(&mut self, members: Members, at: Option<LogId>, own_key: &[u8]) {
         if holds(&self.own, own_key) && !holds(&members, own_key) {
-            tracing::debug!("a membership without this node changes nothing in whom it trusts");
+            tracing::debug!("ignoring a membership that does not include this node");
             return;
         }
         self.own = members;
@@ -45,7 +44,8 @@ impl Knowledge {
         self.heard.take_if(|(heard_at, _)| Some(*heard_at) <= at);
     }
 
-    /// From another member. Taken only if it is newer than all else and has this node in it.
+    /// Accepts a membership from another member, if it is the newest known one and includes this
+    /// node.
     pub(super) fn hear(&mut self, stored: &StoredMembership, own_key: &[u8]) -> bool {
         let Some(at) = *stored.log_id() else {
             return false;
@@ -62,7 +62,7 @@ impl Knowledge {
     pub(super) fn trust(&self) -> Trust {
         let mut trust = Trust::default();
         let heard = self.heard.iter().map(|(_, members)| members);
-        // What was heard is newer: of two addresses its is the right one.
+        // The reported membership is newer, so its addresses take precedence.
         for (id, member) in std::iter::once(&self.own).chain(heard).flatten() {
             if !member.public_key.is_empty() {
                 trust.by_key.insert(member.public_key.clone(), *id);
@@ -131,7 +131,7 @@ mod tests {
         knowledge.set_own(members(&[1, 2, 3]), Some(at(1)), OWN);
         knowledge.set_own(members(&[2, 3, 4]), Some(at(2)), OWN);
         assert_eq!(trusted(&knowledge), [2, 3, 4]);
-        // An entry that was not committed is taken back.
+        // An uncommitted entry is truncated.
         knowledge.set_own(members(&[1, 2, 3]), Some(at(1)), OWN);
         assert_eq!(trusted(&knowledge), [1, 2, 3]);
     }
@@ -159,11 +159,11 @@ mod tests {
         assert_eq!(trusted(&knowledge), [1, 2, 3, 4]);
         assert!(
             !knowledge.hear(&stored(7, &[3, 9]), OWN),
-            "older than heard"
+            "older than the reported one"
         );
         knowledge.set_own(members(&[2, 3]), Some(at(6)), OWN);
         assert_eq!(trusted(&knowledge), [2, 3, 4]);
-        // The log has caught up: it alone counts.
+        // Once the log has caught up, it is the only source.
         knowledge.set_own(members(&[2, 3, 5]), Some(at(8)), OWN);
         assert_eq!(trusted(&knowledge), [2, 3, 5]);
     }

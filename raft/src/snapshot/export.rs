@@ -1,5 +1,5 @@
-//! A snapshot folder as a stream of chunks. At most a few chunks are in memory at any time:
-//! the reading thread waits while the receiver is slow.
+//! Streams a snapshot directory as chunks. The reading thread waits for a slow receiver, so only a
+//! few chunks are in memory at a time.
 
 use std::{
     fs::File,
@@ -24,7 +24,7 @@ use crate::{
 
 type Chunks = mpsc::Sender<io::Result<SnapshotChunk>>;
 
-/// The header that announces a snapshot; [`export`] fills in the counts.
+/// Returns a snapshot's header. [`export`] fills in the file and byte counts.
 pub fn header(snapshot: &SnapshotDir, cluster_id: [u8; 16], vote: &Vote) -> SnapshotHeader {
     let meta = snapshot.meta();
     SnapshotHeader {
@@ -38,10 +38,9 @@ pub fn header(snapshot: &SnapshotDir, cluster_id: [u8; 16], vote: &Vote) -> Snap
     }
 }
 
-/// Streams a snapshot: the header (with the counts of files and bytes filled in), then each
-/// file as its name, its data and its checksum, then the end. The folder stays until the
-/// stream is dropped. Must be called on the runtime; files are read on a thread that may
-/// block.
+/// Streams a snapshot: the header, then each file's name, data and checksum, then an end marker.
+/// The directory is kept until the stream is dropped. Must be called inside the Tokio runtime;
+/// files are read on a blocking thread.
 pub fn export(
     snapshot: SnapshotDir,
     header: SnapshotHeader,
@@ -49,7 +48,7 @@ pub fn export(
     let (chunks, queue) = mpsc::channel(SNAPSHOT_CHUNKS_QUEUED);
     tokio::task::spawn_blocking(move || {
         if let Err(Stopped::Failed(error)) = send_all(snapshot.path(), header, &chunks) {
-            // A receiver that is gone needs no error.
+            // The receiver may already have been dropped.
             let _ = chunks.blocking_send(Err(error));
         }
     });
@@ -57,7 +56,7 @@ pub fn export(
 }
 
 enum Stopped {
-    /// Nobody receives any more.
+    /// The receiver was dropped.
     Gone,
     Failed(io::Error),
 }

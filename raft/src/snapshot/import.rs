@@ -1,6 +1,6 @@
-//! A stream of chunks to a snapshot folder. Everything that arrives is checked: cluster,
-//! format, names, sizes, counts, checksums, and at the end what the database itself says it
-//! holds. A folder that isn't finished is removed.
+//! Writes a stream of chunks to a snapshot directory. It verifies the cluster ID, format, file
+//! names, sizes, counts and checksums, and finally the metadata in the database itself. An
+//! unfinished directory is removed.
 
 use std::{
     fs::File,
@@ -22,43 +22,43 @@ use crate::{
     types::{SnapshotMeta, Vote},
 };
 
-/// Why a snapshot was refused.
+/// An error from receiving a snapshot.
 #[derive(Debug, Error)]
 pub enum ImportError {
     /// Sent by a node of another cluster.
     #[error("the snapshot belongs to another cluster")]
     OtherCluster,
-    /// A message that can't be understood, or of a newer version.
+    /// A message is undecodable or has a newer format.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// A file that no snapshot holds; its name isn't shown, it may hold anything.
-    #[error("the snapshot holds a file of an unknown kind")]
+    /// A file name is not allowed. The name is untrusted, so it is not included.
+    #[error("the snapshot contains a file with an invalid name")]
     FileName,
-    /// A part that must not come here.
-    #[error("unexpected part of a snapshot: {0}")]
+    /// A chunk arrived out of order.
+    #[error("unexpected snapshot chunk: {0}")]
     Unexpected(&'static str),
-    /// Larger or smaller than announced, or than allowed.
-    #[error("the snapshot is not of the size that was announced: {0}")]
+    /// A size or count differs from the declared one, or exceeds a limit.
+    #[error("invalid snapshot size: {0}")]
     Size(&'static str),
-    /// Changed on its way.
-    #[error("a checksum of the snapshot does not match")]
+    /// The data was corrupted in transit.
+    #[error("snapshot checksum mismatch")]
     Checksum,
-    /// Its content isn't what was announced, or can't be read.
-    #[error("the snapshot can't be used: {0}")]
+    /// The content is unreadable or does not match the header.
+    #[error("invalid snapshot: {0}")]
     State(#[from] StateError),
-    /// The disk.
+    /// A file operation failed.
     #[error("snapshot: {0}")]
     Io(#[from] io::Error),
 }
 
 /// A snapshot that is being received.
 pub struct Import {
-    /// Away on a blocking thread during a push; lost if that push was cut off.
+    /// Moved to a blocking thread during a push. Stays `None` if that push fails or is cancelled.
     staging: Option<Staging>,
 }
 
 impl Import {
-    /// Starts to receive what `header` announces.
+    /// Begins receiving the snapshot that `header` describes.
     pub fn begin(
         data_dir: &Path,
         cluster_id: [u8; 16],
@@ -69,7 +69,7 @@ impl Import {
         })
     }
 
-    /// Takes the next chunk, after the header. An error is final.
+    /// Processes the next chunk after the header. The import cannot continue after an error.
     pub async fn push(&mut self, chunk: SnapshotChunk) -> Result<(), ImportError> {
         let mut staging = self.take()?;
         let (staging, result) = blocking(move || {
@@ -82,9 +82,9 @@ impl Import {
         Ok(())
     }
 
-    /// After the last chunk: makes the folder durable and looks into it. The folder goes with
-    /// its last handle unless it is installed: a snapshot that raft didn't take must not be
-    /// found by the next start.
+    /// Syncs and verifies the directory after the last chunk. Unless it is installed, the directory
+    /// is deleted with its last handle, because a snapshot that Raft did not accept must not be
+    /// found at the next start.
     pub async fn finish(mut self) -> Result<(Vote, SnapshotMeta, SnapshotDir), ImportError> {
         let staging = self.take()?;
         blocking(move || staging.finish()).await?
@@ -121,7 +121,7 @@ struct Staging {
     bytes_left: u64,
     receiving: Option<Receiving>,
     ended: bool,
-    /// The folder is somebody else's to remove now.
+    /// Set once a `SnapshotDir` owns the directory.
     kept: bool,
 }
 
@@ -131,7 +131,7 @@ impl Drop for Staging {
             return;
         }
         if let Err(error) = files::remove_dir_if_there(&self.dir) {
-            tracing::warn!(%error, "a partial snapshot is left for the next start to remove");
+            tracing::warn!(%error, "failed to remove a partial snapshot; it will be removed at the next start");
         }
     }
 }
@@ -171,7 +171,7 @@ impl Staging {
 
     fn accept(&mut self, chunk: SnapshotChunk) -> Result<(), ImportError> {
         if self.ended {
-            return Err(ImportError::Unexpected("more after the end"));
+            return Err(ImportError::Unexpected("data after the end marker"));
         }
         match chunk.part {
             Some(Part::File(file)) => self.begin_file(&file),
@@ -185,7 +185,7 @@ impl Staging {
 
     fn begin_file(&mut self, file: &SnapshotFile) -> Result<(), ImportError> {
         if self.receiving.is_some() {
-            return Err(ImportError::Unexpected("a file inside a file"));
+            return Err(ImportError::Unexpected("a new file before the previous one ended"));
         }
         if !is_snapshot_file(&file.name) {
             return Err(ImportError::FileName);
@@ -193,11 +193,11 @@ impl Staging {
         self.files_left = self
             .files_left
             .checked_sub(1)
-            .ok_or(ImportError::Size("more files than announced"))?;
+            .ok_or(ImportError::Size("more files than declared"))?;
         self.bytes_left = self
             .bytes_left
             .checked_sub(file.size_bytes)
-            .ok_or(ImportError::Size("more bytes than announced"))?;
+            .ok_or(ImportError::Size("more bytes than declared"))?;
         self.receiving = Some(Receiving {
             // A second file of the same name fails here.
             file: files::create_private_file(&self.dir.join(&file.name))?,
@@ -220,7 +220,7 @@ impl Staging {
         receiving.left_bytes = receiving
             .left_bytes
             .checked_sub(data.bytes.len() as u64)
-            .ok_or(ImportError::Size("a file is longer than announced"))?;
+            .ok_or(ImportError::Size("a file is longer than declared"))?;
         receiving.whole.update(&data.bytes);
         receiving.file.write_all(&data.bytes)?;
         Ok(())
@@ -229,11 +229,11 @@ impl Staging {
     fn end_file(&mut self, checksum: u32) -> Result<(), ImportError> {
         let Some(receiving) = self.receiving.take() else {
             return Err(ImportError::Unexpected(
-                "the end of a file outside of a file",
+                "a file end without a file",
             ));
         };
         if receiving.left_bytes != 0 {
-            return Err(ImportError::Size("a file is shorter than announced"));
+            return Err(ImportError::Size("a file is shorter than declared"));
         }
         if receiving.whole.finalize() != checksum {
             return Err(ImportError::Checksum);
@@ -244,10 +244,10 @@ impl Staging {
 
     fn end(&mut self) -> Result<(), ImportError> {
         if self.receiving.is_some() {
-            return Err(ImportError::Unexpected("the end inside a file"));
+            return Err(ImportError::Unexpected("the end marker before the last file ended"));
         }
         if self.files_left != 0 || self.bytes_left != 0 {
-            return Err(ImportError::Size("less than announced"));
+            return Err(ImportError::Size("fewer files or bytes than declared"));
         }
         self.ended = true;
         Ok(())
@@ -255,7 +255,7 @@ impl Staging {
 
     fn finish(mut self) -> Result<(Vote, SnapshotMeta, SnapshotDir), ImportError> {
         if !self.ended {
-            return Err(ImportError::Size("it was cut off"));
+            return Err(ImportError::Size("the stream was truncated"));
         }
         files::sync_dir(&self.dir)?;
         let meta = read_meta(&self.dir, &self.cluster_id)?;

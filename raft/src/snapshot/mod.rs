@@ -1,9 +1,9 @@
-//! Snapshots: RocksDB checkpoints in folders of their own, sent and received file by file
-//! in small pieces. Memory stays small at any size of the state, and a snapshot that isn't
-//! whole, or isn't this cluster's, is never handed to raft.
+//! Raft snapshots: RocksDB checkpoints, each in its own directory, transferred file by file in
+//! small chunks. Memory use does not depend on the size of the state. An incomplete snapshot, or
+//! one from another cluster, never reaches Raft.
 //!
-//! - [`export()`]: a folder to a stream of chunks.
-//! - [`Import`]: a stream of chunks to a folder, checked.
+//! - [`export()`]: turns a directory into a stream of chunks.
+//! - [`Import`]: turns a stream of chunks into a verified directory.
 
 mod export;
 mod import;
@@ -34,19 +34,19 @@ use crate::{
 
 pub(crate) const SNAPSHOTS_DIR: &str = "snapshots";
 pub(crate) const INCOMING_DIR: &str = "incoming";
-/// Folders that aren't whole yet; the next start removes them.
+/// Prefix of incomplete directories, which are removed at startup.
 const STAGED_PREFIX: &str = "new-";
 
-/// Numbers folders, so that no two of this process ever share a name: one may still be under
-/// deletion when the next is made.
+/// Makes directory names unique within this process. An old directory may still be being deleted
+/// when the next is created.
 static NEXT_FOLDER: AtomicU64 = AtomicU64::new(1);
 
 fn next_folder() -> u64 {
     NEXT_FOLDER.fetch_add(1, Ordering::Relaxed)
 }
 
-/// A complete, readable snapshot folder. Clones are handles to the same folder; it is
-/// deleted when it was superseded and the last handle is dropped.
+/// A shared handle to a complete snapshot directory. The directory is deleted once it is superseded
+/// and the last handle is dropped.
 #[derive(Clone)]
 pub struct SnapshotDir(Arc<Folder>);
 
@@ -74,16 +74,15 @@ impl SnapshotDir {
         }))
     }
 
-    /// A received folder: it is looked into, but goes with its last handle unless it is
-    /// installed.
+    /// Wraps a received directory, which is deleted with its last handle unless it is installed.
     fn received(path: PathBuf, meta: SnapshotMeta) -> Self {
         let received = Self::new(path, meta);
         received.supersede();
         received
     }
 
-    /// After its install: a received folder takes its place among the snapshots, to be
-    /// found there by the next start.
+    /// Moves a received directory into `snapshots_dir` after its install, so that it survives a
+    /// restart.
     pub(crate) fn installed(self, snapshots_dir: &Path) -> Result<Self, StateError> {
         if !self.0.superseded.load(Ordering::Acquire) {
             return Ok(self);
@@ -93,17 +92,17 @@ impl SnapshotDir {
         Ok(Self::new(path, self.meta().clone()))
     }
 
-    /// What it covers, as read from the folder itself.
+    /// Returns the metadata that was read from the directory.
     pub fn meta(&self) -> &SnapshotMeta {
         &self.0.meta
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.0.path
     }
 
-    /// Another took its place: the folder goes with the last handle.
+    /// Marks the directory for deletion when its last handle is dropped.
     pub(crate) fn supersede(&self) {
         self.0.superseded.store(true, Ordering::Release);
     }
@@ -119,17 +118,17 @@ impl fmt::Debug for SnapshotDir {
     }
 }
 
-/// Builds a snapshot of a generation while it is written to. Blocks. What it covers is read
-/// back out of the checkpoint: entries may be applied between the flush and the checkpoint.
+/// Builds a snapshot of a generation without pausing writes. Blocks. The metadata is read from the
+/// checkpoint, because entries may be applied between the flush and the checkpoint.
 pub(crate) fn build(
     generation: &Generation,
     snapshots_dir: &Path,
     cluster_id: &[u8; 16],
 ) -> Result<SnapshotDir, StateError> {
     fail::fail_point!("snapshot::build");
-    // The state has no write-ahead log: what isn't flushed isn't in a checkpoint. The
-    // checkpoint flushes too; this one bounds what is left for it, and makes the state
-    // durable before the log may be purged up to here.
+    // The state has no write-ahead log, so a checkpoint holds only flushed data. The checkpoint
+    // flushes too, but flushing first limits its work and makes the state durable before the log
+    // can be purged up to here.
     generation.flush()?;
     let staged = snapshots_dir.join(format!("{STAGED_PREFIX}{}", next_folder()));
     files::remove_dir_if_there(&staged)?;
@@ -143,21 +142,21 @@ pub(crate) fn build(
     Ok(SnapshotDir::new(path, meta))
 }
 
-/// A name that no other snapshot has.
+/// Returns an unused path for a snapshot.
 fn final_path(snapshots_dir: &Path, meta: &SnapshotMeta) -> PathBuf {
     let (term, index) = meta
         .last_log_id
         .map_or((0, 0), |id| (id.committed_leader_id().term, id.index()));
     loop {
         let path = snapshots_dir.join(format!("{term}-{index}-{}", next_folder()));
-        // One may be left from an earlier process.
+        // An earlier process may have left a directory with this name.
         if !path.exists() {
             return path;
         }
     }
 }
 
-/// Renames a folder, durably.
+/// Durably renames a directory.
 fn move_folder(from: &Path, to: &Path, snapshots_dir: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     files::sync_parent(from)?;
@@ -172,8 +171,7 @@ fn read_meta(dir: &Path, cluster_id: &[u8; 16]) -> Result<SnapshotMeta, StateErr
     })
 }
 
-/// After a start: keeps the newest whole snapshot, so that a lagging peer can be served,
-/// and removes the rest.
+/// At startup, keeps the newest complete snapshot for lagging peers and removes the rest.
 pub(crate) fn keep_newest(
     snapshots_dir: &Path,
     cluster_id: &[u8; 16],
@@ -200,7 +198,7 @@ pub(crate) fn keep_newest(
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "a snapshot folder is unusable and was removed");
+                tracing::warn!(%error, "removing an unusable snapshot directory");
                 files::remove_dir_if_there(&path)?;
             }
         }
@@ -208,20 +206,20 @@ pub(crate) fn keep_newest(
     Ok(kept)
 }
 
-/// Names of the files that make a snapshot, sorted. Others (an empty write-ahead log, a
-/// lock) have no part in it.
+/// Returns the sorted names of a snapshot's files, excluding others such as the lock file and the
+/// empty write-ahead log.
 pub(crate) fn files_of(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = files::names_in(dir)?;
     names.retain(|name| is_snapshot_file(name));
     Ok(names)
 }
 
-/// Whether a file is a table: written once, never changed.
+/// Returns whether `name` is an SST file. These are immutable.
 pub(crate) fn is_table(name: &str) -> bool {
     name.strip_suffix(".sst").is_some_and(is_number)
 }
 
-/// The only names that a snapshot may hold. No separator, no dot-dot, no surprise.
+/// Returns whether `name` is allowed in a snapshot. This also rules out path traversal.
 fn is_snapshot_file(name: &str) -> bool {
     name == "CURRENT"
         || is_table(name)

@@ -1,5 +1,5 @@
-//! Tests of export and import: a state of about 64 MiB goes over whole, and nothing that
-//! was changed on its way is taken.
+//! Tests of snapshot export and import: a 64 MiB state transfers intact, and modified streams are
+//! rejected.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::{
 const CLUSTER: [u8; 16] = [7; 16];
 const ROW_BYTES: usize = 64 << 10;
 
-/// Bytes that look random, and are the same in each run.
+/// Returns deterministic pseudo-random bytes.
 fn noise(seed: u64, bytes: usize) -> Bytes {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut out = Vec::with_capacity(bytes + 8);
@@ -66,7 +66,7 @@ fn open(dir: &Path) -> (State, StateMachine) {
     (state.clone(), StateMachine::new(state))
 }
 
-/// A snapshot with so many rows, and its chunks; the first is the header.
+/// Returns a snapshot with `rows` rows, and its chunks, starting with the header.
 async fn exported(dir: &Path, rows: u64) -> (SnapshotDir, Vec<SnapshotChunk>) {
     let (_, mut machine) = open(dir);
     for index in 1..=rows {
@@ -102,7 +102,7 @@ async fn import(
     import.finish().await
 }
 
-/// Place of the n-th chunk of data.
+/// Returns the position and content of the n-th data chunk.
 fn data(chunks: &mut [SnapshotChunk], nth: usize) -> (usize, &mut internal::SnapshotData) {
     chunks
         .iter_mut()
@@ -148,7 +148,7 @@ async fn what_was_changed_on_its_way_is_refused() {
     let refused = async |header: &SnapshotHeader, chunks: &[SnapshotChunk]| {
         let error = import(to.path(), header, chunks).await.unwrap_err();
         let incoming = files::names_in(&to.path().join(INCOMING_DIR)).unwrap();
-        assert!(incoming.is_empty(), "a refused snapshot is removed");
+        assert!(incoming.is_empty(), "a rejected snapshot must be removed");
         error
     };
     let flip = |data: &mut internal::SnapshotData| {
@@ -162,7 +162,7 @@ async fn what_was_changed_on_its_way_is_refused() {
     flip(data(&mut flipped, 2).1);
     let error = refused(&good, &flipped).await;
     assert!(matches!(error, ImportError::Checksum));
-    // The chunk's own checksum was made to fit; the file's isn't.
+    // Fix the chunk's checksum, so that only the file's checksum fails.
     let changed = data(&mut flipped, 2).1;
     changed.crc32 = crc32fast::hash(&changed.bytes);
     let error = refused(&good, &flipped).await;
@@ -215,7 +215,7 @@ async fn what_was_changed_on_its_way_is_refused() {
         error,
         ImportError::Codec(CodecError::NewerFormat { .. })
     ));
-    // Whole, but announced as something else.
+    // Intact, but the header describes another state.
     let mut header = good.clone();
     header.last_log_id = Some(internal::LogId { term: 2, index: 41 });
     let error = refused(&header, &chunks).await;
@@ -254,7 +254,7 @@ async fn a_received_snapshot_that_is_not_installed_goes() {
     drop(received);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
     while path.exists() {
-        assert!(std::time::Instant::now() < deadline, "it is still there");
+        assert!(std::time::Instant::now() < deadline, "the directory was not removed");
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
 }

@@ -1,5 +1,5 @@
-//! Committed entries to one atomic write. Apply is blind and deterministic: it reads
-//! nothing, decides nothing, and what it can't understand stops the node with an error.
+//! Applies committed entries as atomic writes. Apply is deterministic: it reads no records and
+//! evaluates no application logic. An entry that it cannot interpret stops the node with an error.
 
 use std::{io, sync::Arc};
 
@@ -15,12 +15,12 @@ use crate::{
     view::{self, View},
 };
 
-/// What a group of entries does.
+/// The combined write of a group of entries.
 struct Plan {
     batch: WriteBatch,
     after: AppliedRecord,
     membership: Option<StoredMembership>,
-    /// One for each entry.
+    /// One per entry.
     effects: Vec<Effect>,
 }
 
@@ -31,7 +31,7 @@ struct Effect {
     changes: Vec<Change>,
 }
 
-/// Applies entries in order: groups of them in one write each, and a restore by itself.
+/// Applies entries in order, one write per group. A restore entry is applied on its own.
 pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<()> {
     let mut rest = entries;
     while !rest.is_empty() {
@@ -55,7 +55,7 @@ pub(super) async fn apply(inner: &Arc<Inner>, entries: &[Entry]) -> io::Result<(
     Ok(())
 }
 
-/// Swaps a backup in, and what its entry writes on top.
+/// Swaps in a staged backup and applies the entry's own writes on top.
 async fn restore(inner: &Arc<Inner>, group: Plan, swap_in: internal::SwapIn) -> io::Result<()> {
     let Plan {
         mut batch,
@@ -65,7 +65,7 @@ async fn restore(inner: &Arc<Inner>, group: Plan, swap_in: internal::SwapIn) -> 
     after.restores = after
         .restores
         .checked_add(1)
-        .ok_or_else(|| invalid("restore epochs are used up".to_owned()))?;
+        .ok_or_else(|| invalid("the restore epoch overflowed".to_owned()))?;
     batch.put(keys::APPLIED, after.encode());
     let inner = Arc::clone(inner);
     tokio::task::spawn_blocking(move || swap::swap(&inner, &swap_in, batch, &after))
@@ -74,7 +74,7 @@ async fn restore(inner: &Arc<Inner>, group: Plan, swap_in: internal::SwapIn) -> 
         .map_err(StateError::into)
 }
 
-/// Writes a group of entries in one write, and publishes the state after it.
+/// Writes a group of entries atomically and publishes the resulting state.
 async fn write(inner: &Arc<Inner>, group: Plan, entries: &[Entry]) -> io::Result<()> {
     fail::fail_point!("apply::before");
     let current = View::clone(&inner.current.load());
@@ -89,7 +89,7 @@ async fn write(inner: &Arc<Inner>, group: Plan, entries: &[Entry]) -> io::Result
     let db = generation.db().map_err(StateError::from)?;
     match db.write_opt(batch, &rocks::state_write()) {
         Ok(()) => {}
-        // RocksDB would hold this task up: wait on a thread that may block.
+        // RocksDB has a write stall, so wait for it on a blocking thread.
         Err(error) if error.kind() == ErrorKind::Incomplete => {
             let batch = plan(current.applied_record(), entries)?.0.batch;
             let generation = Arc::clone(&generation);
@@ -107,7 +107,7 @@ async fn write(inner: &Arc<Inner>, group: Plan, entries: &[Entry]) -> io::Result
     if *view.applied_record() != after {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            "the state was written by something else than apply",
+            "the state was modified outside of apply",
         ));
     }
     for effect in &effects {
@@ -128,7 +128,7 @@ async fn write(inner: &Arc<Inner>, group: Plan, entries: &[Entry]) -> io::Result
     Ok(())
 }
 
-/// Plans the entries up to the next restore; one that comes first is planned alone.
+/// Plans the entries up to the next restore. A leading restore entry is planned on its own.
 fn plan(before: &AppliedRecord, entries: &[Entry]) -> io::Result<(Plan, Option<internal::SwapIn>)> {
     let mut plan = Plan {
         batch: WriteBatch::default(),
@@ -191,13 +191,13 @@ impl Plan {
         changes: &mut Vec<Change>,
     ) -> io::Result<()> {
         if !command.transactions.is_empty() {
-            // An entry that raft refused leaves a gap before the next one, and harms nothing:
-            // nobody has seen its revisions. Going back would.
+            // An entry that Raft rejected leaves a gap in the revisions, which is harmless because
+            // no client has seen them. Revisions must never go backwards.
             match command.first_revision.checked_sub(1) {
                 Some(before) if before >= self.after.revision => self.after.revision = before,
                 _ => {
                     return Err(invalid(format!(
-                        "a command starts at revision {}, the state is at {}",
+                        "a command starts at revision {}, but the state is already at revision {}",
                         command.first_revision, self.after.revision
                     )));
                 }
@@ -215,7 +215,7 @@ impl Plan {
                 .after
                 .revision
                 .checked_add(1)
-                .ok_or_else(|| invalid("revisions are used up".to_owned()))?;
+                .ok_or_else(|| invalid("the revision overflowed".to_owned()))?;
             for operation in transaction.operations {
                 let change = self.add_operation(operation, revision, &mut buffer)?;
                 changes.push(change);
@@ -252,7 +252,7 @@ impl Plan {
             }
             Some(Operation::DeleteRange(range)) => {
                 check_key(&range.start)?;
-                // An empty range deletes nothing; RocksDB refuses one that is inverted.
+                // An empty range deletes nothing, and RocksDB rejects an inverted one.
                 if range.start < range.end {
                     self.batch.delete_range(&range.start, &range.end);
                 }
@@ -262,17 +262,17 @@ impl Plan {
                     revision,
                 })
             }
-            None => Err(invalid("an operation of an unknown kind".to_owned())),
+            None => Err(invalid("unknown operation type".to_owned())),
         }
     }
 }
 
-/// The state's own keys are no command's business.
+/// Rejects empty keys and the state's metadata keys, which commands must not write.
 fn check_key(key: &[u8]) -> io::Result<()> {
     match key.first() {
         Some(&tag) if tag != keys::TAG => Ok(()),
         _ => Err(invalid(
-            "a command writes a key of the state's own".to_owned(),
+            "a command writes an empty or reserved key".to_owned(),
         )),
     }
 }

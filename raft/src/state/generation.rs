@@ -1,5 +1,5 @@
-//! A generation of the state: one RocksDB database. A snapshot install makes the next one;
-//! the old one ends at once, and its files go when the last view of it does.
+//! A generation of the state: one RocksDB database. A snapshot install or restore creates the next
+//! one and retires the old one, whose files are deleted when its last view is dropped.
 
 use std::{
     path::{Path, PathBuf},
@@ -23,18 +23,18 @@ use crate::{
     view::ViewError,
 };
 
-/// Rows of the state that were read on this node, over all generations.
+/// Counts the state rows read on this node, across all generations.
 #[derive(Clone, Default)]
 pub(crate) struct RowsRead(Arc<AtomicU64>);
 
 impl RowsRead {
-    /// Counts rows.
+    /// Adds to the count.
     pub fn add(&self, rows: usize) {
         let rows = u64::try_from(rows).unwrap_or(u64::MAX);
         self.0.fetch_add(rows, Ordering::Relaxed);
     }
 
-    /// How many there were.
+    /// Returns the count.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -44,14 +44,14 @@ impl RowsRead {
 pub(crate) struct Generation {
     number: u64,
     dir: PathBuf,
-    /// Taken by the drop alone.
+    /// `None` only during drop.
     db: Option<DB>,
     ended: AtomicBool,
     rows_read: RowsRead,
 }
 
 impl Generation {
-    /// Opens the database in `dir`, or makes an empty one that belongs to the cluster.
+    /// Opens the database in `dir`, or creates an empty one for the cluster.
     pub fn open(
         dir: PathBuf,
         number: u64,
@@ -67,7 +67,7 @@ impl Generation {
                 if db.get(keys::APPLIED)?.is_some() {
                     return Err(StateError::OtherCluster);
                 }
-                // It reaches the disk with, or before, the first Applied record.
+                // This is flushed no later than the first `Applied` record.
                 db.put_opt(keys::CLUSTER, cluster_id, &rocks::state_write_waiting())?;
             }
         }
@@ -81,32 +81,33 @@ impl Generation {
         })
     }
 
-    /// The database.
+    /// Returns the database.
     pub fn db(&self) -> Result<&DB, ViewError> {
         self.db.as_ref().ok_or(ViewError::GenerationEnded)
     }
 
-    /// Counts what is read of it.
+    /// Returns the counter of rows read.
     pub fn rows_read(&self) -> &RowsRead {
         &self.rows_read
     }
 
-    /// Grows with every install.
+    /// Returns the generation number, which grows with every install.
     pub fn number(&self) -> u64 {
         self.number
     }
 
-    /// Whether another generation took its place.
+    /// Returns whether another generation has replaced this one.
     pub fn ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
     }
 
-    /// Ends it: reads fail from now on, and its files go with the last handle.
+    /// Retires the generation. Reads fail from now on, and its files are deleted with the last
+    /// handle.
     pub fn end(&self) {
         self.ended.store(true, Ordering::Release);
     }
 
-    /// Writes the memtables out. What was applied before is durable when it returns.
+    /// Flushes the memtables, making all applied entries durable.
     pub fn flush(&self) -> Result<(), StateError> {
         fail::fail_point!("flush::before");
         self.db()?.flush_opt(&rocks::flush_now())?;
@@ -131,7 +132,7 @@ impl Drop for Generation {
     }
 }
 
-/// How far a state is.
+/// The stored applied position of a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AppliedRecord {
     pub log_id: Option<LogId>,
@@ -139,7 +140,7 @@ pub(crate) struct AppliedRecord {
     pub time_ms: u64,
     /// The restore epoch.
     pub restores: u64,
-    /// How far cluster time was ahead of the wall clocks, milliseconds.
+    /// Cluster time's offset from the wall clocks, in milliseconds.
     pub time_ahead_ms: i64,
     /// Stored as the record's format, so that an older binary rejects the state and its snapshots.
     pub cluster_version: u32,
@@ -182,7 +183,7 @@ impl AppliedRecord {
     }
 }
 
-/// The Applied record; a state without one is new.
+/// Reads the `Applied` record, or returns the default for a new state.
 pub(crate) fn read_applied(
     get: impl Fn(&[u8]) -> Result<Option<Vec<u8>>, rocksdb::Error>,
 ) -> Result<AppliedRecord, ViewError> {
@@ -201,7 +202,7 @@ pub(crate) fn read_applied(
     })
 }
 
-/// The membership of the last membership entry applied.
+/// Reads the last applied membership.
 pub(crate) fn read_membership(db: &DB) -> Result<StoredMembership, ViewError> {
     let Some(bytes) = db.get(keys::MEMBERSHIP)? else {
         return Ok(StoredMembership::default());
@@ -210,7 +211,7 @@ pub(crate) fn read_membership(db: &DB) -> Result<StoredMembership, ViewError> {
     Ok(codec::stored_membership_from_proto(&stored)?)
 }
 
-/// What a snapshot folder holds, read from the folder itself.
+/// Reads the applied position and membership from a snapshot directory.
 pub(crate) fn inspect(
     dir: &Path,
     cluster_id: &[u8; 16],

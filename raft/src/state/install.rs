@@ -1,5 +1,5 @@
-//! Installs a snapshot: a whole new generation takes the place of the old one. A crash
-//! leaves the one or the other, and never a mix.
+//! Installs a snapshot by replacing the current generation with a new one. After a crash, the node
+//! has one or the other, never a mix.
 
 use std::{path::Path, sync::Arc};
 
@@ -11,7 +11,7 @@ use crate::{
     view::View,
 };
 
-/// Blocks; runs on a thread that may.
+/// Installs `snapshot` as the next generation. Blocks.
 pub(super) fn install(
     inner: &Arc<Inner>,
     meta: &SnapshotMeta,
@@ -23,9 +23,9 @@ pub(super) fn install(
     let installed = prepare(inner, meta, &snapshot, &dir, number).and_then(|new| {
         identity::require_cluster_version(&inner.dirs.data, new.0.cluster_version())
             .map_err(std::io::Error::other)?;
-        // Before the swap: a start that finds the new state with an older snapshot has a
-        // log that must begin behind any snapshot there is, and openraft refuses to run. One
-        // that finds the older state with this snapshot installs it.
+        // Store the snapshot before switching. After a crash, the old state with the new snapshot
+        // is fine, because openraft installs it again. With the new state and an old snapshot, the
+        // log could start after every snapshot, and openraft would refuse to run.
         keep(inner, snapshot)?;
         fail::fail_point!("install::before_swap");
         open::set_current(&inner.dirs.state, number)?;
@@ -34,18 +34,18 @@ pub(super) fn install(
     let (view, membership) = match installed {
         Ok(new) => new,
         Err(error) => {
-            // The old generation stays; at the latest the next start removes this one.
-            // One that is current by its name stays, whatever failed behind that.
+            // Remove the new generation; if that fails, the next start does. Keep it if `CURRENT`
+            // already names it, even though a later step failed.
             let is_current = open::current_generation(&inner.dirs.state).ok() == Some(number);
             if !is_current && let Err(error) = files::remove_dir_if_there(&dir) {
-                tracing::warn!(%error, "a snapshot that failed to install is left behind");
+                tracing::warn!(%error, "failed to remove the files of a failed snapshot install");
             }
             return Err(error);
         }
     };
     fail::fail_point!("install::after_swap");
-    // From here to the end nobody but the observer can read: what it maintains and what is
-    // read belong to one state again when views are given out.
+    // Until the new view is published, only the observer can read. Its derived data therefore
+    // matches the state before any reader sees either.
     old.end();
     inner.observer.reset(&State {
         inner: Arc::clone(inner),
@@ -58,7 +58,7 @@ pub(super) fn install(
     Ok(())
 }
 
-/// Keeps the snapshot for the next start and for peers that lag, in place of the one before.
+/// Stores the snapshot for restarts and lagging peers, replacing the previous one.
 fn keep(inner: &Inner, snapshot: SnapshotDir) -> Result<(), StateError> {
     let snapshot = snapshot.installed(&inner.dirs.snapshots)?;
     if let Some(older) = inner.snapshot().replace(snapshot.clone())
@@ -69,7 +69,7 @@ fn keep(inner: &Inner, snapshot: SnapshotDir) -> Result<(), StateError> {
     Ok(())
 }
 
-/// Makes the new generation, durable and opened, and checks that it is what was announced.
+/// Creates, syncs and opens the new generation, and checks it against `meta`.
 fn prepare(
     inner: &Inner,
     meta: &SnapshotMeta,
@@ -81,8 +81,8 @@ fn prepare(
     files::create_private_dir(dir)?;
     for name in snapshot::files_of(snapshot.path())? {
         let (from, to) = (snapshot.path().join(&name), dir.join(&name));
-        // Tables never change, so the snapshot and the generation share them. The rest is
-        // written to by an open database.
+        // SST files are immutable, so they can be hard-linked. An open database modifies the
+        // others.
         match snapshot::is_table(&name) {
             true => files::link_or_copy(&from, &to)?,
             false => files::copy_file(&from, &to)?,

@@ -1,4 +1,4 @@
-//! The state machine that openraft drives: entries in, snapshots in and out.
+//! openraft's state machine: applies entries, and builds and installs snapshots.
 
 use std::{io, sync::Arc};
 
@@ -22,7 +22,7 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// A machine that writes `state`. There must be only one.
+    /// Creates the state machine that writes `state`. There must be only one.
     pub fn new(state: State) -> Self {
         Self { inner: state.inner }
     }
@@ -46,7 +46,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut bytes = size_bytes(&entry);
             let mut group = vec![entry];
             let mut responders = vec![responder];
-            // What is there already shares one write; nothing is waited for.
+            // Batch the entries that are already available, without waiting for more.
             while group.len() < APPLY_ENTRIES_MAX && bytes < APPLY_BYTES_MAX {
                 let Some(Some(next)) = entries.next().now_or_never() else {
                     break;
@@ -89,7 +89,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Builds snapshots of the state while it goes on.
+/// Builds snapshots while apply continues.
 pub struct SnapshotBuilder {
     inner: Arc<Inner>,
 }
@@ -104,7 +104,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             let built = snapshot::build(&generation, &inner.dirs.snapshots, &inner.cluster_id)?;
             let mut current = inner.snapshot();
             match &*current {
-                // An install overtook this build.
+                // A newer snapshot was installed during this build.
                 Some(other) if other.meta().last_log_id > built.meta().last_log_id => {
                     built.supersede();
                 }

@@ -1,12 +1,11 @@
-//! The replicated state: a RocksDB database without a write-ahead log (the raft log is
-//! one), changed by [`apply`] alone. It must never be written by anything else, and what it
-//! publishes is always the whole state at one log index.
+//! The replicated state: a RocksDB database whose write-ahead log is the Raft log. Only [`apply`]
+//! writes to it, and a published state always corresponds to exactly one log index.
 //!
-//! - [`generation`]: one database, from an install (or the first start) to the next.
-//! - [`apply`]: committed entries to one atomic write.
-//! - [`machine`]: what openraft drives.
-//! - [`swap`]: a backup that takes the place of all records above the seam.
-//! - [`open`], [`install`]: which generation is current, across crashes.
+//! - [`generation`]: one database, used until the next snapshot install or restore.
+//! - [`apply`]: turns committed entries into one atomic write.
+//! - [`machine`]: the state machine that openraft drives.
+//! - [`swap`]: replaces all application records with those of a backup.
+//! - [`open`], [`install`]: track the current generation across crashes.
 
 mod apply;
 mod generation;
@@ -38,46 +37,47 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// Keys below the records. Records have the tags 1 (this crate), 2 (above the seam) and 3 (a
-/// backup that is being restored).
+/// Metadata keys. Records use the tags 1 (this crate), 2 (the application layer) and 3 (staged
+/// restore chunks).
 pub(crate) mod keys {
-    /// Tag of this module's own keys.
+    /// Tag of the metadata keys.
     pub const TAG: u8 = 0;
     /// An encoded `Applied`.
     pub const APPLIED: &[u8] = b"\x00applied";
     /// An encoded `StoredMembership`.
     pub const MEMBERSHIP: &[u8] = b"\x00membership";
-    /// The 16 bytes of the cluster's id.
+    /// The 16-byte cluster ID.
     pub const CLUSTER: &[u8] = b"\x00cluster";
 }
 
-/// Why the state can't be opened or used.
+/// An error from opening or using the state.
 #[derive(Debug, Error)]
 pub enum StateError {
-    /// It belongs to another cluster, or to none.
+    /// The state has another cluster's ID, or none.
     #[error("the state belongs to another cluster")]
     OtherCluster,
-    /// There are generations, but nothing says which one is current.
+    /// Generations exist, but the file that names the current one does not.
     #[error(
-        "state/CURRENT is missing or unreadable; wipe this node's data folder and let it join as a new node"
+        "state/CURRENT is missing or unreadable; empty the data directory and join the \
+         cluster as a new node"
     )]
     CurrentLost,
-    /// The current generation is gone.
-    #[error("state/{0} is missing; wipe this node's data folder and let it join as a new node")]
+    /// The current generation's directory is missing.
+    #[error("state/{0} is missing; empty the data directory and join the cluster as a new node")]
     GenerationLost(String),
-    /// A snapshot isn't what was announced.
-    #[error("the snapshot holds another state than announced")]
+    /// A snapshot's content does not match its metadata.
+    #[error("the snapshot's content does not match its metadata")]
     SnapshotMismatch,
-    /// A staged backup isn't the one that was verified.
-    #[error("the staged backup can't be swapped in: {0}")]
+    /// A staged backup differs from the one that was verified.
+    #[error("failed to restore the staged backup: {0}")]
     Staged(String),
     /// A read failed, or the state is being replaced.
     #[error(transparent)]
     View(#[from] ViewError),
-    /// RocksDB, or the disk under it.
+    /// A RocksDB error.
     #[error("state: {0}")]
     Rocks(#[from] rocksdb::Error),
-    /// The disk.
+    /// A file operation failed.
     #[error("state: {0}")]
     Io(#[from] io::Error),
 }
@@ -91,7 +91,7 @@ impl From<StateError> for io::Error {
     }
 }
 
-/// How far the state is. All zero before the first entry.
+/// The state's applied position. All zero before the first entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppliedInfo {
     /// Index of the last applied entry.
@@ -102,24 +102,23 @@ pub struct AppliedInfo {
     pub revision: Revision,
     /// Cluster time, milliseconds since the epoch.
     pub time_ms: u64,
-    /// How far that was ahead of the voters' wall clocks, milliseconds; negative: behind.
+    /// Cluster time's offset from the voters' wall clocks, in milliseconds. Negative means behind.
     pub time_ahead_ms: i64,
 }
 
-/// Told of every change, before anybody can see it.
+/// Receives every change before it becomes visible to readers.
 pub trait ApplyObserver: Send + Sync + 'static {
-    /// An entry was written. Called in log order, once for each entry, after the batch is in
-    /// RocksDB and before the applied index is published and responders are answered. Must
-    /// be quick: it runs on the apply task.
+    /// Called once per applied entry, in log order, after the RocksDB write and before the applied
+    /// index is published or submitters are notified. Runs on the apply task, so it must be fast.
     fn applied(&self, applied: AppliedBatch<'_>);
 
-    /// A snapshot was installed, or a backup restored: everything may have changed. Called before the applied
-    /// index is published; until it returns, only the handle that it is given can take views
-    /// (it shows the new state, and must not be kept). It may read the disk.
+    /// Called after a snapshot install or restore, when anything may have changed, and before the
+    /// applied index is published. Until it returns, only `state` can open views of the new state;
+    /// that handle must not be retained. May read from disk.
     fn reset(&self, state: &State);
 }
 
-/// Follows no change: for a store that nothing stands on.
+/// An observer that ignores all changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoObserver;
 
@@ -129,7 +128,7 @@ impl ApplyObserver for NoObserver {
     fn reset(&self, _state: &State) {}
 }
 
-/// What one entry changed.
+/// The changes made by one entry.
 pub struct AppliedBatch<'a> {
     /// Revision of the last transaction so far.
     pub revision: Revision,
@@ -137,25 +136,25 @@ pub struct AppliedBatch<'a> {
     pub time_ms: u64,
     /// Index of the entry.
     pub log_index: u64,
-    /// Its changes, in order; none for a blank or membership entry.
+    /// Its changes, in order. Empty for a blank or membership entry.
     pub changes: &'a [Change],
 }
 
-/// One change. It has no `Debug`: values are not for logs.
+/// One change. It does not implement `Debug`, to keep values out of logs.
 #[derive(Clone)]
 pub enum Change {
     /// A record was written.
     Put {
         /// Its key.
         key: Bytes,
-        /// Its value, as it was put.
+        /// Its value.
         value: Bytes,
         /// Revision of the transaction.
         revision: Revision,
         /// Whether this transaction created it.
         created: bool,
     },
-    /// A record was deleted, if it was there.
+    /// A key was deleted, whether or not it existed.
     Delete {
         /// Its key.
         key: Bytes,
@@ -164,16 +163,16 @@ pub enum Change {
     },
     /// All records of a range were deleted.
     DeleteRange {
-        /// First key.
+        /// Start key, inclusive.
         start: Bytes,
-        /// After the last key.
+        /// End key, exclusive.
         end: Bytes,
         /// Revision of the transaction.
         revision: Revision,
     },
 }
 
-/// The folders of the state.
+/// The state's directories.
 pub(crate) struct Dirs {
     pub data: PathBuf,
     pub state: PathBuf,
@@ -184,12 +183,12 @@ pub(crate) struct Dirs {
 struct Inner {
     dirs: Dirs,
     cluster_id: [u8; 16],
-    /// Shared by the generations.
+    /// Block cache shared by all generations.
     cache: Cache,
-    /// Counted over the generations.
+    /// Counted across all generations.
     rows_read: RowsRead,
     observer: Arc<dyn ApplyObserver>,
-    /// The state as it is published: always at the end of a batch, after its observers ran.
+    /// The published state. It advances by whole batches, after the observer has run.
     current: ArcSwap<View>,
     applied: watch::Sender<AppliedInfo>,
     membership: Mutex<StoredMembership>,
@@ -212,13 +211,13 @@ impl Inner {
 #[derive(Clone)]
 pub struct State {
     inner: Arc<Inner>,
-    /// Set while an install shows the new state to the observer alone.
+    /// Set during an install, when only the observer may see the new state.
     preview: Option<View>,
 }
 
 impl State {
-    /// The state as it is published now. It fails with [`ViewError::GenerationEnded`] while
-    /// a snapshot is being installed.
+    /// Returns a view of the published state. Fails with [`ViewError::GenerationReplaced`] during a
+    /// snapshot install.
     pub fn view(&self) -> Result<View, StateError> {
         if let Some(view) = &self.preview {
             return Ok(view.clone());
@@ -230,7 +229,7 @@ impl State {
         }
     }
 
-    /// How far the state is: cheap, in memory, and never ahead of the observers.
+    /// Returns the applied position from memory. It is never ahead of the observer.
     pub fn applied(&self) -> AppliedInfo {
         match &self.preview {
             Some(view) => view.applied(),
@@ -238,12 +237,12 @@ impl State {
         }
     }
 
-    /// Follows [`Self::applied`].
+    /// Subscribes to changes of [`Self::applied`].
     pub fn watch_applied(&self) -> watch::Receiver<AppliedInfo> {
         self.inner.applied.subscribe()
     }
 
-    /// The membership of the last membership entry applied.
+    /// Returns the last applied membership.
     pub fn membership(&self) -> StoredMembership {
         self.inner.membership().clone()
     }
@@ -258,31 +257,32 @@ impl State {
         self.inner.current.load().cluster_version()
     }
 
-    /// The cluster that the state belongs to.
+    /// Returns the ID of the cluster that the state belongs to.
     pub fn cluster_id(&self) -> [u8; 16] {
         self.inner.cluster_id
     }
 
-    /// Writes to disk what was applied so far. Blocks.
+    /// Flushes all applied entries to disk. Blocks.
     pub fn flush(&self) -> Result<(), StateError> {
         self.inner.current.load().generation().flush()
     }
 
-    /// Number of the current generation: grows with every install.
+    /// Returns the current generation's number, which grows with every install.
     pub fn generation(&self) -> u64 {
         self.inner.current.load().generation().number()
     }
 
-    /// How many rows were read of it since it was opened, those that weren't there, too.
+    /// Returns the number of rows read since the state was opened, including lookups of absent
+    /// keys.
     pub fn rows_read(&self) -> u64 {
         self.inner.rows_read.get()
     }
 
-    /// A real, small read of the disk, past the page cache where the file system allows it.
-    /// Blocks, on a disk that hangs for ever: call it where that may be, with a deadline.
+    /// Performs a small disk read, bypassing the page cache where possible. Blocks indefinitely on
+    /// a hung disk, so call it on a blocking thread with a timeout.
     pub fn probe(&self) -> Result<(), StateError> {
         let file = std::fs::File::open(self.inner.dirs.state.join(open::CURRENT_FILE))?;
-        // Only a hint: where it isn't followed, the read is served from memory.
+        // This is only a hint. If it is ignored, the read is served from the page cache.
         let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
         let mut byte = [0];
         file.read_exact_at(&mut byte, 0)?;

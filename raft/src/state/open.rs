@@ -1,4 +1,4 @@
-//! Opens the state: finds the current generation, and removes what a crash left half-done.
+//! Opens the state: finds the current generation and removes what a crash left unfinished.
 
 use std::{
     path::Path,
@@ -12,14 +12,14 @@ use tokio::sync::watch;
 use super::{ApplyObserver, Dirs, Generation, Inner, RowsRead, State, StateError, generation};
 use crate::{files, rocks::STATE_CACHE_BYTES, snapshot, view::View};
 
-/// Names the current generation.
+/// The file that names the current generation.
 pub(super) const CURRENT_FILE: &str = "CURRENT";
 const GENERATION_PREFIX: &str = "gen-";
 const FIRST_GENERATION: u64 = 1;
 
 impl State {
-    /// Opens the state in a data folder, or makes an empty one for the cluster. What was
-    /// applied after the last flush is not in it; the log gives it again.
+    /// Opens the state in a data directory, or creates an empty one for the cluster. Entries
+    /// applied after the last flush are missing, and are replayed from the log.
     pub fn open(
         data_dir: &Path,
         cluster_id: [u8; 16],
@@ -34,7 +34,7 @@ impl State {
         for dir in [data_dir, &dirs.state, &dirs.snapshots, &dirs.incoming] {
             files::create_private_dir(dir)?;
         }
-        // A transfer that was cut off starts again from its beginning.
+        // Interrupted transfers restart from the beginning.
         for name in files::names_in(&dirs.incoming)? {
             files::remove_dir_if_there(&dirs.incoming.join(name))?;
         }
@@ -46,7 +46,7 @@ impl State {
         let rows_read = RowsRead::default();
         let generation = Generation::open(dir, number, &cache, &cluster_id, rows_read.clone())?;
         let generation = Arc::new(generation);
-        // After the state has proved to be this cluster's.
+        // Only now is it verified that the directory belongs to this cluster.
         let kept = snapshot::keep_newest(&dirs.snapshots, &cluster_id)?;
         let membership = generation::read_membership(generation.db()?)?;
         let view = View::pin(generation)?;
@@ -64,18 +64,18 @@ impl State {
             }),
             preview: None,
         };
-        // What was flushed is not applied again: the observer learns of it here.
+        // Flushed entries are not replayed, so the observer must load them from the state.
         state.inner.observer.reset(&state);
         Ok(state)
     }
 }
 
-/// Folder name of a generation.
+/// Returns a generation's directory name.
 pub(super) fn generation_name(number: u64) -> String {
     format!("{GENERATION_PREFIX}{number}")
 }
 
-/// Makes a generation the current one; a crash leaves the one before or this one.
+/// Atomically makes a generation the current one.
 pub(super) fn set_current(state_dir: &Path, number: u64) -> std::io::Result<()> {
     files::replace_file(
         &state_dir.join(CURRENT_FILE),
@@ -90,8 +90,8 @@ fn generation_number(name: &str) -> Option<u64> {
 pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
     let file = state_dir.join(CURRENT_FILE);
     if !file.exists() {
-        // The name is written before the first generation is made, so generations without
-        // it mean that it was lost.
+        // `CURRENT` is written before the first generation is created. If generations exist without
+        // it, it was lost.
         let any = files::names_in(state_dir)?
             .iter()
             .any(|name| generation_number(name).is_some());
@@ -103,14 +103,14 @@ pub(super) fn current_generation(state_dir: &Path) -> Result<u64, StateError> {
     }
     let name = std::fs::read_to_string(file)?;
     let number = generation_number(&name).ok_or(StateError::CurrentLost)?;
-    // Only the first may still have to be made: installs make theirs before they name it.
+    // Only the first generation can be missing: an install creates its directory before naming it.
     if number != FIRST_GENERATION && !state_dir.join(&name).is_dir() {
         return Err(StateError::GenerationLost(name));
     }
     Ok(number)
 }
 
-/// A crash in the middle of an install leaves the generation before or after.
+/// Removes the old or new generation that a crash during an install left behind.
 fn remove_other_generations(state_dir: &Path, current: u64) -> Result<(), StateError> {
     for name in files::names_in(state_dir)? {
         if generation_number(&name).is_some_and(|number| number != current) {

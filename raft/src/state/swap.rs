@@ -1,7 +1,9 @@
-//! Swaps a backup in: a whole new generation of the records that were staged, the old one's
-//! membership and node ids, and what the entry writes on top. A crash leaves the old
-//! generation, whose log brings the entry again, or the new one, which has it. Memory stays
-//! small: records go from the staged pieces to table files one frame at a time.
+//! Applies a restore by creating a new generation from the staged records, the old generation's
+//! membership and node IDs, and the entry's own writes.
+//!
+//! After a crash, the node has either the new generation, or the old one and a log that replays the
+//! entry. Records stream from the staged chunks to SST files one frame at a time, so memory use
+//! stays small.
 
 use std::{
     path::{Path, PathBuf},
@@ -23,13 +25,13 @@ use crate::{
     view::{self, View, ViewError},
 };
 
-/// Folder of the table files that are written, among what is on its way in.
+/// Directory for the new SST files, inside the incoming directory.
 const TABLES_DIR: &str = "restore";
-/// The raft crate's own records: they belong to the cluster and stay.
+/// Key range of this crate's records. They belong to the cluster, so a restore keeps them.
 const OWN: (&[u8], &[u8]) = (b"\x01", b"\x02");
 
-/// Blocks; runs on a thread that may. `batch` is what the entry writes, with the applied record
-/// `after` it.
+/// Replaces the state with the staged backup. `batch` holds the entry's writes, and `after` the
+/// resulting applied record. Blocks.
 pub(super) fn swap(
     inner: &Arc<Inner>,
     swap: &internal::SwapIn,
@@ -49,23 +51,23 @@ pub(super) fn swap(
         open::set_current(&inner.dirs.state, number)?;
         Ok(view)
     });
-    // The tables are links now, or of no use.
+    // The SST files have been ingested, or the restore failed.
     if let Err(error) = files::remove_dir_if_there(&tables) {
-        tracing::warn!(%error, "the files of a restore are left for the next start to remove");
+        tracing::warn!(%error, "failed to remove temporary restore files; they will be removed at the next start");
     }
     let view = match made {
         Ok(view) => view,
         Err(error) => {
-            // What is current by its name stays, whatever failed behind that: the next start opens it.
+            // Keep the generation if `CURRENT` already names it, because the next start opens it.
             let is_current = open::current_generation(&inner.dirs.state).ok() == Some(number);
             if !is_current && let Err(error) = files::remove_dir_if_there(&dir) {
-                tracing::warn!(%error, "a restore that failed is left behind");
+                tracing::warn!(%error, "failed to remove the files of a failed restore");
             }
             return Err(error);
         }
     };
     fail::fail_point!("swap::after_current");
-    // As after an install: nobody but the observer reads until it belongs to the new state.
+    // As in a snapshot install, only the observer can read until it has loaded the new state.
     before.generation().end();
     inner.observer.reset(&State {
         inner: Arc::clone(inner),
@@ -74,11 +76,11 @@ pub(super) fn swap(
     let applied = view.applied();
     inner.current.store(Arc::new(view));
     inner.applied.send_replace(applied);
-    tracing::info!(revision = applied.revision, "a backup was restored");
+    tracing::info!(revision = applied.revision, "restored a backup");
     Ok(())
 }
 
-/// Makes the new generation, durable and opened.
+/// Creates, opens and flushes the new generation.
 fn prepare(
     inner: &Arc<Inner>,
     before: &View,
@@ -103,7 +105,7 @@ fn prepare(
     )?;
     if !tables.is_empty() {
         let mut options = IngestExternalFileOptions::default();
-        // Links where the file system allows it. Nobody reads this database yet.
+        // Use hard links where possible. This database has no readers yet.
         options.set_move_files(true);
         options.set_snapshot_consistency(false);
         new.db()?.ingest_external_file_opts(&options, tables)?;
@@ -128,9 +130,9 @@ fn prepare(
     Ok(View::pin(Arc::new(new))?)
 }
 
-/// Writes the staged records as table files, in order, and checks that they are those that the
-/// entry names. They were verified before the entry was proposed, and nothing could touch them
-/// since: anything else is a fault of this node's disk.
+/// Writes the staged records to SST files in key order, and checks their digest against the entry.
+/// They were verified before the proposal and cannot have been modified since, so a mismatch means
+/// a local disk fault.
 fn write_tables(
     inner: &Inner,
     before: &View,
@@ -138,7 +140,7 @@ fn write_tables(
     dir: &Path,
 ) -> Result<Vec<PathBuf>, StateError> {
     let id = swap.restore_id.as_ref().try_into();
-    let id = id.map_err(|_| StateError::Staged("no id".to_owned()))?;
+    let id = id.map_err(|_| StateError::Staged("invalid restore ID".to_owned()))?;
     let options = rocks::state_options(&inner.cache)?;
     let mut tables = Tables {
         options: &options,
@@ -156,12 +158,12 @@ fn write_tables(
         Ok(())
     })?;
     if summary.sha256.as_slice() != swap.sha256.as_ref() {
-        return Err(StateError::Staged("it is another one".to_owned()));
+        return Err(StateError::Staged("its digest does not match the log entry".to_owned()));
     }
     tables.finish()
 }
 
-/// Table files under construction.
+/// Writes records to a sequence of SST files.
 struct Tables<'a> {
     options: &'a rocksdb::Options,
     dir: &'a Path,
@@ -174,7 +176,7 @@ impl Tables<'_> {
     fn put(&mut self, record: &BackupRecord) -> Result<(), StateError> {
         debug_assert!(
             crosses(&record.key),
-            "the decoder lets no other key through"
+            "the decoder rejects all other keys"
         );
         let full = |open: &SstFileWriter<'_>| open.file_size() >= RESTORE_TABLE_BYTES;
         if self.open.as_ref().is_some_and(full) {

@@ -1,5 +1,4 @@
-//! Tests of the state: what apply writes and refuses, what views promise, and which state
-//! a crash leaves.
+//! Tests of the state: what apply writes and rejects, view isolation, and crash recovery.
 
 use std::{
     fs,
@@ -28,12 +27,12 @@ mod swap;
 
 const CLUSTER: [u8; 16] = [7; 16];
 
-/// Notes what it was told.
+/// An observer that records its calls.
 #[derive(Default)]
 struct Observed {
     batches: Mutex<Vec<(u64, Revision, u64, usize)>>,
     resets: AtomicU64,
-    /// Set to check, during a reset, that nobody else can read.
+    /// If set, a reset checks that this other handle cannot open a view.
     outside: Mutex<Option<State>>,
     outside_could_read: AtomicBool,
 }
@@ -158,7 +157,7 @@ async fn transactions_write_records_with_their_revisions() {
             vec![put(b"\x02a", b"3", Some(1)), put(b"\x02c", b"4", None)],
         ],
     );
-    // Its time is behind: cluster time stays.
+    // An earlier timestamp must not move cluster time back.
     let second = command(
         400,
         3,
@@ -247,7 +246,7 @@ async fn what_apply_can_not_understand_is_an_error_and_changes_nothing() {
     }
 }
 
-/// An entry that raft refused leaves a gap in the revisions; the next one must apply.
+/// An entry that Raft rejected leaves a gap in the revisions. The next entry must still apply.
 #[tokio::test]
 async fn a_gap_in_the_revisions_is_no_harm() {
     let dir = TempDir::new().unwrap();
@@ -262,7 +261,7 @@ async fn a_gap_in_the_revisions_is_no_harm() {
     );
 }
 
-/// What was flushed is not applied again: without this, revoked tokens lived again after a
+/// Flushed entries are not replayed. Without the reset, revoked tokens would be valid again after a
 /// restart.
 #[tokio::test]
 async fn an_open_shows_the_observer_what_was_flushed() {
@@ -315,10 +314,10 @@ async fn a_crash_leaves_the_last_flush_and_the_log_gives_the_rest() {
         .await
         .unwrap();
     let whole = state.view().unwrap().scan(b"\x00", b"\x03", 99);
-    assert!(whole.is_err(), "the state's own keys aren't records");
+    assert!(whole.is_err(), "metadata keys are not records");
     let whole = state.view().unwrap().scan(b"\x02", b"\x03", 99).unwrap();
 
-    // What is on disk now is what a crash leaves.
+    // Simulate a crash by copying what is on disk now.
     let crashed = TempDir::new().unwrap();
     copy_tree(dir.path(), crashed.path());
     let (state, mut machine, _) = open(crashed.path());
@@ -350,7 +349,7 @@ async fn an_install_swaps_the_generation_and_ends_its_views() {
         .build_snapshot()
         .await
         .unwrap();
-    // Goes on after the snapshot; it isn't in it.
+    // This entry is not in the snapshot.
     apply(&mut leader, vec![one_put(31)]).await.unwrap();
 
     let (state, mut machine, observed) = open(dir.path());
@@ -381,11 +380,11 @@ async fn an_install_swaps_the_generation_and_ends_its_views() {
 
     assert!(old_dir.exists(), "a view still holds it");
     drop(old_view);
-    until("the old generation goes with its last view", || {
+    until("the old generation is deleted with its last view", || {
         !old_dir.exists()
     })
     .await;
-    // It goes on, and a reopen finds the new generation.
+    // Apply continues, and a reopen finds the new generation.
     apply(&mut machine, vec![one_put(31)]).await.unwrap();
     observed.outside.lock().unwrap().take();
     drop((state, machine, observed, current));

@@ -1,6 +1,6 @@
-//! What the tests of memory share: a state of some size, filled by a process of its own, and what
-//! some work adds, counted twice: what Rust allocates, by a counting allocator, and what the process
-//! holds (RocksDB included), by its high-water mark.
+//! Helpers for the memory tests. A child process fills the state, and the test then measures peak
+//! memory growth in two ways: Rust allocations through a counting allocator, and the process's
+//! resident high-water mark, which includes RocksDB.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -26,7 +26,7 @@ use tenure_raft::{
 const MEMORY_BYTES_MAX: usize = 16 << 20;
 const ROW_BYTES: usize = 1024;
 const ROWS_PER_ENTRY: usize = 1024;
-/// What one entry of [`rows`] holds.
+/// Size of the values that one call of [`rows`] returns.
 pub const ENTRY_BYTES: usize = ROW_BYTES * ROWS_PER_ENTRY;
 pub const CLUSTER: [u8; 16] = [7; 16];
 /// Set in the process that fills the state.
@@ -62,7 +62,7 @@ pub fn open(dir: &Path) -> (State, StateMachine) {
     (state.clone(), StateMachine::new(state))
 }
 
-/// Entry and revision `index`: these puts.
+/// Returns an entry with `puts`, whose index and revision are both `index`.
 pub fn entry(index: u64, puts: Vec<(Vec<u8>, Vec<u8>)>, swap_in: Option<SwapIn>) -> Entry {
     let operations = puts.into_iter().map(|(key, value)| Operation {
         operation: Some(operation::Operation::Put(Put {
@@ -87,7 +87,7 @@ pub fn entry(index: u64, puts: Vec<(Vec<u8>, Vec<u8>)>, swap_in: Option<SwapIn>)
     }
 }
 
-/// Rows of an entry: hashed keys come in no order.
+/// Returns one entry's rows. The keys are in random order, like hashed keys.
 pub fn rows(index: u64, noise: &mut u64) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut row = |row: u64| {
         let mut value = Vec::with_capacity(ROW_BYTES);
@@ -109,12 +109,12 @@ pub async fn apply(machine: &mut StateMachine, entry: Entry) {
     machine.apply(item).await.expect("apply");
 }
 
-/// The folder that this process is to fill, if it is the one that does.
+/// Returns the directory to fill, if this is the child process.
 pub fn to_be_filled() -> Option<String> {
     env::var(FILL_DIR).ok()
 }
 
-/// Runs this test again, to fill a folder: so this process starts small.
+/// Reruns this test in a child process to fill `dir`, so that this process stays small.
 pub fn filled(dir: &Path) {
     let filled = process::Command::new(env::current_exe().expect("this test"))
         .env(FILL_DIR, dir)
@@ -123,20 +123,20 @@ pub fn filled(dir: &Path) {
     assert!(filled.success());
 }
 
-/// A figure of `/proc/self/status`, in bytes.
+/// Returns a field of `/proc/self/status`, in bytes.
 fn status_bytes(name: &str) -> usize {
     let status = fs::read_to_string("/proc/self/status").expect("procfs");
     let line = status
         .lines()
         .find(|line| line.starts_with(name))
-        .expect("a known figure");
+        .expect("a known field");
     let kib = line.split_whitespace().nth(1).expect("a number");
     kib.parse::<usize>().expect("a number") << 10
 }
 
-/// What `work` adds at most, allocated and resident.
+/// Runs `work` and asserts that its peak allocated and resident growth are within the limit.
 pub async fn measured(what: &str, work: impl Future<Output = ()>) {
-    // Resets the high-water mark to what is held now.
+    // Reset the high-water mark to the current resident size.
     fs::write("/proc/self/clear_refs", "5").expect("procfs");
     let held_before = status_bytes("VmRSS:");
     let allocated_before = NOW_BYTES.load(Ordering::Relaxed);
@@ -144,10 +144,10 @@ pub async fn measured(what: &str, work: impl Future<Output = ()>) {
     work.await;
     let allocated = PEAK_BYTES.load(Ordering::Relaxed) - allocated_before;
     let held = status_bytes("VmHWM:").saturating_sub(held_before);
-    println!("{what}: allocated at most {allocated} bytes more, held at most {held} bytes more");
+    println!("{what}: peak growth of {allocated} bytes allocated, {held} bytes resident");
     assert!(
         allocated <= MEMORY_BYTES_MAX,
         "{what}: {allocated} bytes allocated"
     );
-    assert!(held <= MEMORY_BYTES_MAX, "{what}: {held} bytes held");
+    assert!(held <= MEMORY_BYTES_MAX, "{what}: {held} bytes resident");
 }

@@ -1,4 +1,4 @@
-//! Who may call what.
+//! Tests of authorization on the peer port.
 
 use std::{collections::BTreeMap, sync::Arc, sync::atomic::Ordering, time::Duration};
 
@@ -39,7 +39,7 @@ fn vote_of(node_id: u64) -> internal::VoteRequest {
     }
 }
 
-/// The code that each method of `RaftService` answers with.
+/// Calls every `RaftService` method and returns each one's error code.
 async fn call_all(mut client: RaftServiceClient<PeerChannel>) -> Vec<(&'static str, Option<Code>)> {
     let code = |status: tonic::Status| Some(status.code());
     let append = match client
@@ -111,7 +111,7 @@ async fn members_speak_to_each_other() {
     assert_eq!(status.into_inner().version, "test");
     let index = client.read_index(ReadIndexRequest {}).await.unwrap();
     assert_eq!(index.into_inner().index, 7);
-    // The handler learns who called from the connection.
+    // The handler gets the caller's identity from the connection.
     let mine = client.request_hand_over(HandOverRequest { node_id: 1 });
     assert!(mine.await.unwrap().into_inner().accepted);
     let other = client.request_hand_over(HandOverRequest { node_id: 2 });
@@ -145,7 +145,7 @@ async fn a_foreign_key_is_refused_on_every_method_but_join() {
     let seen = b.handler.joins.lock().unwrap().clone();
     assert_eq!(seen, [(stranger.key.public_key(), None)]);
 
-    // A stranger can't speak for another key, and a newer one is told so.
+    // A non-member cannot act for another key, and a newer protocol version is rejected.
     let forwarded = JoinRequest {
         forwarded_public_key: vec![1].into(),
         ..request.clone()
@@ -199,14 +199,14 @@ async fn a_removed_member_is_refused_at_once_and_its_streams_end() {
     })
     .await
     .unwrap();
-    soon("an answer", answers.message()).await.unwrap().unwrap();
+    soon("a response", answers.message()).await.unwrap().unwrap();
 
     b.peers.update(&members(&[&b]));
     let ended = soon("the stream ends", answers.message()).await;
     assert!(!matches!(ended, Ok(Some(_))), "{ended:?}");
-    until("the key is refused", || async {
+    until("the key is rejected", || async {
         match client.clone().status(PeerStatusRequest::default()).await {
-            // The first call may meet the connection that was cut.
+            // The first call may still use the closed connection.
             Err(status) => status.code() == Code::PermissionDenied,
             Ok(_) => panic!("a removed member was served"),
         }
@@ -230,10 +230,10 @@ async fn a_caller_without_a_certificate_fails_the_handshake() {
     let name = rustls_pki_types::ServerName::try_from("tenure-peer").unwrap();
     let outcome = async {
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-        // The client's half of the handshake ends before the server has judged.
+        // The client finishes its side of the handshake before the server rejects it.
         connector.connect(name, tcp).await?.read_u8().await
     };
-    let error = soon("the refusal", outcome).await.unwrap_err();
+    let error = soon("the rejection", outcome).await.unwrap_err();
     assert!(error.to_string().contains("CertificateRequired"), "{error}");
     b.stop().await;
 }
@@ -286,7 +286,7 @@ async fn a_dialler_refuses_a_peer_with_another_key() {
         TestNode::start(3).await,
     );
     acquaint(&[&a, &b]);
-    // At b's address, c's key is expected.
+    // Expect c's key at b's address.
     let mut wrong = members(&[&a, &b]);
     wrong.insert(
         2,
@@ -302,7 +302,7 @@ async fn a_dialler_refuses_a_peer_with_another_key() {
         .await
         .unwrap_err();
     assert_eq!(status.code(), Code::Unavailable);
-    // With the right key again, the channel is a new one.
+    // Restoring the right key creates a new channel.
     a.peers.update(&members(&[&a, &b]));
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
@@ -323,7 +323,7 @@ async fn a_dialler_refuses_a_peer_with_another_key() {
     assert_eq!(seen, b.key.public_key());
     let refused = a.peers.join_channel(&address, pins(b"other")).await;
     let error = refused.err().unwrap().to_string();
-    assert!(error.contains("another key"), "{error}");
+    assert!(error.contains("does not match the pinned key"), "{error}");
     for node in [a, b, c] {
         node.stop().await;
     }
@@ -339,7 +339,7 @@ async fn another_cluster_is_refused() {
         assert_eq!(code, Some(Code::FailedPrecondition), "{method}");
     }
     a.peers.set_cluster_id(CLUSTER);
-    // A node that belongs to no cluster serves joins alone.
+    // A node without a cluster serves only join calls.
     *b.handler.cluster_id.lock().unwrap() = None;
     for (method, code) in call_all(a.peers.raft_client(2).unwrap()).await {
         assert_eq!(code, Some(Code::Unavailable), "{method}");
@@ -378,7 +378,7 @@ async fn nobody_votes_in_the_quiet_period_and_nobody_for_others() {
 async fn a_pre_vote_that_reaches_nobody_is_an_error() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     b.start_raft().await;
-    // An address where nobody listens.
+    // An address with no listener.
     let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let gone = Member {
         peer_address: closed.local_addr().unwrap().to_string(),
@@ -410,7 +410,7 @@ async fn a_pre_vote_that_reaches_nobody_is_an_error() {
 async fn a_membership_of_old_does_not_lock_the_leader_out() {
     let (a, b) = (TestNode::start(1).await, TestNode::start(2).await);
     acquaint(&[&a, &b]);
-    // What a joining node reads in the log before its own entry.
+    // A joining node replays memberships that do not include it yet.
     b.peers.update(&BTreeMap::new());
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
@@ -438,7 +438,7 @@ async fn a_member_that_was_away_learns_of_a_new_one_from_one_that_it_knows() {
         .await
         .unwrap_err();
     assert_eq!(status.code(), Code::PermissionDenied);
-    until("the new member is let in", || async {
+    until("the new member is trusted", || async {
         client
             .clone()
             .status(PeerStatusRequest::default())
@@ -459,7 +459,7 @@ async fn the_end_of_a_members_connections_is_told() {
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
     drop(client);
-    // Forgetting b closes the connection to it.
+    // Removing b closes the connection to it.
     a.peers.update(&members(&[&a]));
     let gone = tokio::time::timeout(SOON, disconnects.recv()).await;
     assert_eq!(gone.unwrap().unwrap(), 1);

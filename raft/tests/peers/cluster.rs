@@ -1,5 +1,5 @@
-//! Raft itself through the peer port: election, replication, a snapshot to a new member,
-//! transfer of leadership.
+//! Runs Raft over the peer port: election, replication, a snapshot for a new member, and leadership
+//! transfer.
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
@@ -10,7 +10,7 @@ use tenure_raft::types::{Command, NodeId};
 
 use crate::support::{TestNode, acquaint, members, soon, until};
 
-/// A command with one transaction, which writes `size` bytes.
+/// Returns a command with one transaction that writes `size` bytes.
 fn command(first_revision: u64, size: usize) -> Command {
     let put = internal::Put {
         key: Bytes::from(format!("\x02key-{first_revision}")),
@@ -51,8 +51,8 @@ async fn leader_is(node: &TestNode, leader: NodeId) {
     .await;
 }
 
-/// Writes on the leader. On a machine that stalls raft may refuse for a moment, since no
-/// quorum was heard of lately; a refusal appends nothing.
+/// Writes on the leader, with retries. On a stalled machine, Raft may briefly reject writes for
+/// lack of a recent quorum acknowledgement. A rejected write appends nothing.
 async fn write(raft: &RaftHandle, command: Command) {
     until("the write is committed", || async {
         raft.client_write(command.clone()).await.is_ok()
@@ -83,7 +83,7 @@ async fn a_cluster_replicates_sends_a_snapshot_and_transfers_leadership() {
     }
     applied(&all, 50).await;
 
-    // A new member gets what was purged as a snapshot.
+    // A new member receives the purged entries as a snapshot.
     raft.trigger().snapshot().await.unwrap();
     until("the snapshot is there", || async {
         raft.get_snapshot().await.unwrap().is_some()

@@ -1,6 +1,6 @@
-//! The peer port on loopback: who may speak, who may not, and that raft works through it.
+//! Tests of the peer port over loopback: authorization, transport, and a working Raft cluster.
 
-// Helpers outside of test functions fail like tests do.
+// Helper functions may panic, like the tests that call them.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod access;

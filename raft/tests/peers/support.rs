@@ -1,4 +1,4 @@
-//! Nodes with a peer port, and without the rest.
+//! Test nodes that have a real peer port and a stub handler.
 
 use std::{
     collections::BTreeMap,
@@ -34,7 +34,7 @@ use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle, time::timeout};
 use tonic::{Status, service::Routes};
 
 pub const CLUSTER: [u8; 16] = [42; 16];
-/// Bound for everything that should happen soon.
+/// Timeout for anything that should happen promptly.
 pub const SOON: Duration = Duration::from_secs(20);
 
 pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
@@ -200,7 +200,7 @@ impl TestNode {
         }
     }
 
-    /// Starts raft over real stores. It never stands for election by itself.
+    /// Starts Raft on real stores, with automatic elections disabled.
     pub async fn start_raft(&self) -> RaftHandle {
         let dir = self.handler.dir.path();
         let log = LogStore::open(dir).unwrap();
@@ -230,7 +230,7 @@ impl TestNode {
     }
 }
 
-/// A membership of these nodes.
+/// Returns a membership of these nodes.
 pub fn members(nodes: &[&TestNode]) -> BTreeMap<NodeId, Member> {
     nodes.iter().map(|node| (node.id, node.member())).collect()
 }

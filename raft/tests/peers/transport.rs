@@ -1,4 +1,4 @@
-//! Streams, deadlines, certificates of an operator, and the end of a server.
+//! Tests of append streams, timeouts, operator certificates and server shutdown.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -33,7 +33,7 @@ fn option() -> RPCOption {
     RPCOption::new(Duration::from_secs(1))
 }
 
-/// A stream that tells when it was dropped.
+/// A stream whose drop is observable through the `Arc`'s count.
 struct Watched<S>(S, #[allow(dead_code)] Arc<()>);
 
 impl<S: Stream + Unpin> Stream for Watched<S> {
@@ -56,7 +56,7 @@ async fn appends_are_answered_in_order_and_end_with_their_requests() {
     let mut network = factory.new_client(2, &b.member()).await;
     let requests = stream::iter((0..100).map(|_| heartbeat()));
     let answers = network.stream_append(requests, option()).await.unwrap();
-    let answers: Vec<_> = soon("all answers", answers.collect()).await;
+    let answers: Vec<_> = soon("all responses", answers.collect()).await;
     assert_eq!(answers.len(), 100);
     assert!(answers.iter().all(|answer| matches!(answer, Ok(Ok(None)))));
 
@@ -66,7 +66,7 @@ async fn appends_are_answered_in_order_and_end_with_their_requests() {
         .await
         .unwrap();
     assert_eq!(
-        soon("the answer", answers.collect::<Vec<_>>()).await.len(),
+        soon("the response", answers.collect::<Vec<_>>()).await.len(),
         1
     );
     a.stop().await;
@@ -88,12 +88,12 @@ async fn an_idle_append_stream_rests_and_lets_go_of_its_requests() {
     let option = RPCOption::new(Duration::from_millis(200));
     let mut answers = network.stream_append(requests, option).await.unwrap();
     assert!(matches!(answers.next().await, Some(Ok(Ok(None)))));
-    // Nothing is owed: the deadline of an answer doesn't run.
+    // No response is outstanding, so the stream does not time out.
     let rest = tokio::time::timeout(Duration::from_millis(600), answers.next()).await;
     assert!(rest.is_err(), "{rest:?}");
     assert_eq!(Arc::strong_count(&alive), 2);
     drop(answers);
-    // At once, not when HTTP/2 gets to it.
+    // The request stream is dropped immediately, without waiting for HTTP/2.
     assert_eq!(Arc::strong_count(&alive), 1);
     a.stop().await;
     b.stop().await;
@@ -102,7 +102,7 @@ async fn an_idle_append_stream_rests_and_lets_go_of_its_requests() {
 #[tokio::test]
 async fn a_peer_that_stands_still_is_a_timeout() {
     let a = TestNode::start(1).await;
-    // Accepts, and says nothing.
+    // A listener that never responds.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let member = Member {
         peer_address: silent.local_addr().unwrap().to_string(),
@@ -207,9 +207,9 @@ async fn callers_that_never_finish_a_handshake_block_nobody() {
     }
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
-    // And they are sent away.
+    // The idle connections are eventually closed.
     let mut buffer = [0; 16];
-    let read = soon("the idle caller is cut", idle[0].read(&mut buffer)).await;
+    let read = soon("the idle connection is closed", idle[0].read(&mut buffer)).await;
     assert!(matches!(read, Ok(0) | Err(_)), "{read:?}");
     a.stop().await;
     b.stop().await;
@@ -230,7 +230,7 @@ async fn a_server_stops_though_streams_are_open() {
     a.stop().await;
 }
 
-/// A certificate for a node, signed by `ca`.
+/// Returns a node certificate signed by `ca`.
 fn issue(ca: &rcgen::Issuer<'_, rcgen::KeyPair>) -> OperatorCertificate {
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::new(vec!["node".to_owned()])
@@ -268,7 +268,8 @@ async fn an_operators_authority_is_demanded_on_top_of_the_pinned_key() {
 
     let mut client = a.peers.raft_client(2).unwrap();
     client.status(PeerStatusRequest::default()).await.unwrap();
-    // Their keys are members' keys, their certificates nobody's: neither side accepts.
+    // Their keys are in the membership, but their certificates are not from the CA. Both directions
+    // fail.
     for outsider in [&impostor, &self_signed] {
         let mut client = outsider.peers.raft_client(2).unwrap();
         client
@@ -281,10 +282,10 @@ async fn an_operators_authority_is_demanded_on_top_of_the_pinned_key() {
             .await
             .unwrap_err();
     }
-    // A certificate of the authority alone opens nothing.
+    // A certificate from the CA is not enough without membership.
     b.peers.update(&members(&[&b]));
     let mut client = a.peers.raft_client(2).unwrap();
-    crate::support::until("the key is refused", || async {
+    crate::support::until("the key is rejected", || async {
         client
             .clone()
             .status(PeerStatusRequest::default())

@@ -1,4 +1,4 @@
-//! Tests of restores: what a swap keeps, takes and ends, and which state a crash leaves.
+//! Tests of restores: what a swap keeps and replaces, and crash recovery.
 
 use futures_util::StreamExt;
 
@@ -10,7 +10,7 @@ use crate::{
 
 const RESTORE: staging::RestoreId = [9; 16];
 
-/// The bytes of a backup of the state as it is.
+/// Returns a backup of the current state.
 pub(super) async fn saved(state: &State) -> Vec<u8> {
     let mut frames = backup::save(state.view().unwrap(), CLUSTER, ());
     let mut file = Vec::new();
@@ -30,7 +30,7 @@ fn sha256(file: &[u8]) -> Bytes {
     }
 }
 
-/// The entries that stage a file and swap it in, from `index` and `revision` on.
+/// Returns the entries that stage a file and swap it in, starting at `index` and `revision`.
 pub(super) fn restoring(file: &[u8], index: u64, revision: u64) -> Vec<Entry> {
     let pieces: Vec<_> = file.chunks(100).collect();
     let mut entries: Vec<Entry> = (0..)
@@ -58,7 +58,8 @@ fn rows(state: &State) -> Vec<(Bytes, Record)> {
     state.view().unwrap().scan(b"\x02", b"\x03", 999).unwrap()
 }
 
-/// A state of 30 records and a node id, its backup, and then other records.
+/// Writes 30 records and backs them up, then replaces them and adds a node ID and a membership.
+/// Returns the original rows and the backup.
 async fn changed_since(
     machine: &mut StateMachine,
     state: &State,
@@ -93,10 +94,8 @@ async fn changed_since(
     (rows, file)
 }
 
-/// A receiver that takes nothing loses its turn and its hold on the state, though it keeps the
-/// stream; and what it has then isn't whole.
-///
-/// Planted bug: the turn kept with the stream. Caught.
+/// A stalled receiver loses its guard and its view even if it keeps the stream, and the stream then
+/// ends with an error.
 #[tokio::test]
 async fn a_backup_that_nobody_takes_gives_its_turn_back() {
     let dir = TempDir::new().unwrap();
@@ -108,7 +107,7 @@ async fn a_backup_that_nobody_takes_gives_its_turn_back() {
     let (idle, view) = (Duration::from_millis(50), state.view().unwrap());
     let frames = backup::save_within(idle, view, CLUSTER, turn);
     let waited = tokio::time::timeout(Duration::from_secs(20), given_back);
-    assert!(waited.await.is_ok(), "it keeps its turn");
+    assert!(waited.await.is_ok(), "the guard was not released");
     let left: Vec<_> = frames.collect().await;
     assert!(left.last().is_some_and(Result::is_err));
 }
@@ -124,7 +123,7 @@ async fn a_swap_is_exact_and_keeps_what_belongs_to_the_cluster() {
 
     let entries = restoring(&file, 33, 32);
     let count = entries.len() as u64;
-    // In one stream with what comes before and after it.
+    // Apply the restore in one stream with the entries before and after it.
     let after = command(1, 32 + count + 60, vec![vec![put(b"\x02z", b"z", None)]]);
     let entries = entries.into_iter().chain([normal(33 + count, &after)]);
     apply(&mut machine, entries.collect()).await.unwrap();
@@ -140,11 +139,11 @@ async fn a_swap_is_exact_and_keeps_what_belongs_to_the_cluster() {
     assert_eq!(
         rows(&state),
         before,
-        "records with their revisions, and what is on top"
+        "expected the restored records with their revisions, and the later writes"
     );
     let view = state.view().unwrap();
     assert_eq!(view.restores(), 1);
-    assert_eq!(view.time_ms(), 9_000, "cluster time stays");
+    assert_eq!(view.time_ms(), 9_000, "cluster time must not go back");
     assert_eq!(view.get(b"\x01n").unwrap().unwrap().value, "3");
     let (start, end) = staging::RANGE;
     assert_eq!(view.scan(start, end, 9).unwrap(), []);
@@ -159,7 +158,7 @@ async fn a_swap_is_exact_and_keeps_what_belongs_to_the_cluster() {
         (2, 2)
     );
 
-    // A raft snapshot carries the epoch and the restored records.
+    // A Raft snapshot includes the restore epoch and the restored records.
     let mut builder = machine.get_snapshot_builder().await;
     let Snapshot { meta, snapshot } = builder.build_snapshot().await.unwrap();
     let other_dir = TempDir::new().unwrap();
@@ -170,19 +169,19 @@ async fn a_swap_is_exact_and_keeps_what_belongs_to_the_cluster() {
         (before.clone(), 1)
     );
 
-    // So does the next start.
+    // Both survive a restart.
     observed.outside.lock().unwrap().take();
     drop((old_view, view, state, machine, builder, observed));
     let old_dir = dir.path().join("state/gen-1");
-    until("the old generation goes", || !old_dir.exists()).await;
+    until("the old generation is deleted", || !old_dir.exists()).await;
     let (state, machine, _) = open(dir.path());
     assert_eq!(state.membership(), membership);
     assert_eq!(state.view().unwrap().restores(), 1);
     drop((state, machine));
 }
 
-/// What is on disk at any moment is the state before, which the log brings to the one after,
-/// or the one after.
+/// At any moment, the disk holds either the restored state, or the old one with a log that replays
+/// the restore.
 #[tokio::test]
 async fn a_crash_before_the_swap_replays_it() {
     let dir = TempDir::new().unwrap();
@@ -214,7 +213,7 @@ async fn a_crash_before_the_swap_replays_it() {
     assert_eq!(rows(&state), whole);
 }
 
-/// A node whose disk lost a piece stops; it never serves a part.
+/// A node whose disk lost a chunk stops instead of serving a partial state.
 #[tokio::test]
 async fn a_missing_or_changed_piece_is_an_error_and_changes_nothing() {
     for change in [0, 1, 2] {
@@ -253,7 +252,7 @@ async fn a_missing_or_changed_piece_is_an_error_and_changes_nothing() {
     }
 }
 
-/// An empty state is one, too.
+/// A backup of an empty state is valid.
 #[tokio::test]
 async fn a_backup_of_nothing_restores_nothing() {
     let dir = TempDir::new().unwrap();
@@ -262,5 +261,5 @@ async fn a_backup_of_nothing_restores_nothing() {
     apply(&mut machine, vec![one_put(1)]).await.unwrap();
     apply(&mut machine, restoring(&file, 2, 2)).await.unwrap();
     let rows = rows(&state);
-    assert_eq!(rows.len(), 1, "what the entry wrote on top");
+    assert_eq!(rows.len(), 1, "only the entry's own write remains");
 }
