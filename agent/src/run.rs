@@ -1,4 +1,5 @@
-//! The main path of the agent: configuration → login → sinks, listeners, templates, until it is told to stop.
+//! The agent's main loop: loads the configuration, starts auto-auth, sinks, listeners and
+//! templates, and runs until it is stopped.
 
 mod banner;
 mod pid_file;
@@ -26,54 +27,54 @@ use crate::proxy::{Listeners, Proxy};
 use crate::sink::Server;
 use crate::template;
 
-/// Why the agent didn't start, or stopped.
+/// An error that prevented the agent from starting, or stopped it.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The configuration.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The cluster can't be called like this.
+    /// The cluster client cannot be created.
     #[error("vault: {0}")]
     Cluster(String),
     /// A login failed, and `exit_on_err` is set.
     #[error("auto_auth: {0}")]
     Auth(String),
-    /// A sink can't be written.
+    /// A sink is not writable.
     #[error("error creating file sink: {0}")]
     Sink(String),
-    /// A listener.
+    /// A listener failed.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// A fault of this build.
-    #[error("a part of the agent broke off; see the log")]
+    /// A task panicked.
+    #[error("an agent task failed unexpectedly; see the log")]
     Broken,
-    /// A template, or what it asks for.
+    /// Rendering a template or reading its secrets failed.
     #[error("template: {0}")]
     Template(template::TemplateError),
-    /// The program of `exec` ended with this code, and the agent with it.
-    #[error("exec: the program ended with code {0}")]
+    /// The `exec` child process exited with this code, which stops the agent.
+    #[error("exec: the child process exited with code {0}")]
     Exited(i32),
-    /// The system.
+    /// An operating system error.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// The system's word.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
 
-/// The parts of the agent that run.
+/// The agent's running tasks.
 struct Parts {
-    /// They go on until they are told to end.
+    /// Tasks that run until the agent stops.
     serving: JoinSet<Result<(), RunError>>,
-    /// With `exit_after_auth` the agent ends when all of these have ended by themselves: each has written what it
-    /// had to write.
+    /// Tasks that write sinks and templates. With `exit_after_auth`, the agent exits when they have
+    /// all finished.
     writing: JoinSet<Result<(), RunError>>,
 }
 
-/// Runs an agent until it is told to stop, or has done what it was started for. Gives its exit code: that of the
-/// program of `exec`, if there is one.
+/// Runs the agent until it is stopped or its work is done. Returns the exit code, which is that of
+/// the `exec` child process if there is one.
 ///
 /// # Errors
 /// See [`RunError`].
@@ -83,7 +84,7 @@ pub fn serve(options: &Options) -> Result<u8, RunError> {
         .enable_all()
         .build()
         .map_err(|source| RunError::Io {
-            what: "starting threads".to_owned(),
+            what: "failed to start the async runtime".to_owned(),
             source,
         })?;
     let result = runtime.block_on(run(config, options));
@@ -98,7 +99,7 @@ pub fn serve(options: &Options) -> Result<u8, RunError> {
 async fn run(config: AgentConfig, options: &Options) -> Result<(), RunError> {
     let metrics = Arc::new(Metrics::new());
     let logs = install_logs(config.log, &metrics).map_err(|source| RunError::Io {
-        what: "starting the log".to_owned(),
+        what: "failed to set up logging".to_owned(),
         source,
     })?;
     process::harden();
@@ -110,7 +111,7 @@ async fn run(config: AgentConfig, options: &Options) -> Result<(), RunError> {
     if let Err(error) = &result
         && !matches!(error, RunError::Exited(_))
     {
-        tracing::error!(target: "tenure_agent::agent", %error, "the agent ends");
+        tracing::error!(target: "tenure_agent::agent", %error, "the agent failed");
     }
     logs.flush();
     result
@@ -122,9 +123,9 @@ async fn run_logged(
     logs: Arc<LogHandle>,
     metrics: &Arc<Metrics>,
 ) -> Result<(), RunError> {
-    // From here on a signal ends the agent in order.
+    // From here on, a signal causes a graceful shutdown.
     let mut signals = Signals::listen().map_err(|source| RunError::Io {
-        what: "listening for signals".to_owned(),
+        what: "failed to install signal handlers".to_owned(),
         source,
     })?;
     let client = config.cluster.client().map_err(RunError::Cluster)?;
@@ -142,10 +143,10 @@ async fn run_logged(
 
     let proxy = Proxy::new(&config.proxy, clients.clone(), sessions.clone(), metrics);
     let proxy = proxy.map_err(|source| RunError::Io {
-        what: "starting the cache".to_owned(),
+        what: "failed to create the cache".to_owned(),
         source,
     })?;
-    // Cancelled by a request that may end the agent.
+    // Cancelled by a request to the quit endpoint.
     let quit = CancellationToken::new();
     let listeners = Listeners::bind(&config.proxy, &proxy, metrics, &quit).await?;
     let certificates = listeners.tls_reloads();
@@ -155,7 +156,8 @@ async fn run_logged(
         Ok(())
     });
 
-    // The agent listens before it logs in: a failed bind wastes no secret id, and whoever sees the token can connect.
+    // Bind before logging in, so that a failed bind does not waste a secret ID, and the listeners
+    // are ready by the time a token is visible.
     if let Some(auto_auth) = &config.auto_auth {
         let sinks = Server::new(&auto_auth.sinks, issued).map_err(RunError::Sink)?;
         parts.writing.spawn(until(stop.clone(), async move {
@@ -179,7 +181,7 @@ async fn run_logged(
 
     let runs_program = config.template.exec.is_some();
     let (publish_templates, templates) = watch::channel(config.template.clone());
-    // SIGHUP may bring the first template.
+    // Start the renderer even without templates, because SIGHUP may add some.
     if !config.template.is_empty() || config.auto_auth.is_some() && !once {
         let ends = proxy.lease_ends();
         let rendering = template::run(templates, proxy, sessions, ends, once, stop.clone());
@@ -204,7 +206,7 @@ async fn run_logged(
     let mut result = parts
         .until_stopped(&mut signals, &quit, &mut reload, once)
         .await;
-    tracing::info!(target: "tenure_agent::agent", "the agent stops");
+    tracing::info!(target: "tenure_agent::agent", "shutting down");
     stop.cancel();
     let ended = async {
         while let Some(ended) = parts.writing.join_next().await {
@@ -217,12 +219,12 @@ async fn run_logged(
     let of_program = if runs_program { EXEC_END_MS_MAX } else { 0 };
     let bound = Duration::from_millis(END_MS_MAX + of_program);
     if tokio::time::timeout(bound, ended).await.is_err() {
-        tracing::warn!(target: "tenure_agent::agent", "a part of the agent doesn't end, and is left");
+        tracing::warn!(target: "tenure_agent::agent", "an agent task did not stop in time; exiting anyway");
     }
     result
 }
 
-/// Runs a part until it ends, or the agent does.
+/// Runs a task until it finishes or the agent stops.
 async fn until(
     stop: CancellationToken,
     part: impl Future<Output = Result<(), RunError>>,
@@ -231,7 +233,7 @@ async fn until(
 }
 
 impl Parts {
-    /// Waits for a reason to stop: a signal, a part that fails, or `once` that all is written.
+    /// Waits for a stop signal, a failed task or, if `once` is set, all writing tasks to finish.
     async fn until_stopped(
         &mut self,
         signals: &mut Signals,
@@ -242,7 +244,7 @@ impl Parts {
         let mut look = interval(Duration::from_millis(CERTIFICATES_LOOK_MS));
         loop {
             if once && self.writing.is_empty() {
-                tracing::info!(target: "tenure_agent::agent", "all is written: exiting, as exit_after_auth says");
+                tracing::info!(target: "tenure_agent::agent", "all sinks and templates are written; exiting because exit_after_auth is set");
                 return Ok(());
             }
             tokio::select! {

@@ -1,34 +1,34 @@
-//! The login that is in force. `auth` publishes it, all others follow it.
+//! The agent's current login. `auth` publishes it, and the other modules subscribe to it.
 
 use std::sync::Arc;
 
 use tenure_client::{Client, Secret};
 use tokio::sync::watch;
 
-/// A login that is in force.
+/// The current auto-auth login.
 #[derive(Debug)]
 pub struct Session {
-    /// Calls the cluster with the token.
+    /// A client that uses the token.
     pub client: Client,
-    /// The token itself, for requests that are passed on.
+    /// The token, for forwarded requests.
     pub token: Secret,
-    /// Its accessor. A batch token has none.
+    /// The token's accessor. Empty for a batch token.
     pub accessor: String,
 }
 
 impl Session {
-    /// Whether both are the same login, perhaps over other connections.
+    /// Returns whether both sessions have the same token, possibly with different clients.
     pub(crate) fn has_token_of(&self, other: &Self) -> bool {
         self.token.expose() == other.token.expose()
     }
 }
 
-/// Whoever follows the logins. `None`: there is none yet, or no longer. After SIGHUP the same token may come
-/// with another client.
+/// Receives the current session, or `None` while there is no valid token. After SIGHUP, the same
+/// token may be published with a new client.
 pub type Sessions = watch::Receiver<Option<Arc<Session>>>;
 
-/// Who publishes the logins.
+/// Publishes the current session.
 pub(crate) type Publisher = watch::Sender<Option<Arc<Session>>>;
 
-/// A client without a token. It is another one when certificates were read again.
+/// Receives the client without a token. It is replaced when the certificates are reloaded.
 pub type Clients = watch::Receiver<Client>;

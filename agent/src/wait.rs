@@ -1,12 +1,11 @@
-//! Waits between attempts that fail. Each is twice as long as the one before, and never quite the same, so that
-//! agents that were refused together don't come back together.
+//! Exponential backoff with jitter, so that agents that failed together do not retry together.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// The waits after failures in a row.
+/// The backoff state for consecutive failures.
 #[derive(Clone, Debug)]
 pub(crate) struct Backoff {
     next: Duration,
@@ -18,7 +17,7 @@ impl Backoff {
         Self { next: min, max }
     }
 
-    /// How long to wait now: between three quarters of this wait and all of it.
+    /// Returns the next delay: between 75% and 100% of the current step.
     pub(crate) fn next(&mut self) -> Duration {
         let whole = self.next.min(self.max);
         self.next = whole.saturating_mul(2).min(self.max);
@@ -26,15 +25,15 @@ impl Backoff {
     }
 }
 
-/// A random part of a time.
+/// Returns a random duration below `max`.
 pub(crate) fn part(most: Duration) -> Duration {
-    // A fresh state is seeded at random: enough for jitter.
+    // `RandomState` is randomly seeded, which is good enough for jitter.
     let chance = RandomState::new().build_hasher().finish();
     let nanos = u64::try_from(most.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(chance % nanos.max(1))
 }
 
-/// Waits until this time, or for ever if there is none.
+/// Sleeps until `at`, or forever if it is `None`.
 pub(crate) async fn until(at: Option<impl Into<Instant>>) {
     match at {
         Some(at) => sleep_until(at.into()).await,

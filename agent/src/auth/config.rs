@@ -1,4 +1,4 @@
-//! The stanza `auto_auth`: its method; its sinks are read in `sink`.
+//! Parses the `auto_auth` stanza and its method. Its sinks are parsed in `sink`.
 
 use std::time::Duration;
 
@@ -10,102 +10,104 @@ use tenure_edge::config::{ConfigError, Section, as_string};
 use super::methods::Method;
 use crate::sink::config::{SinkConfig, WRAP_TTL};
 
-/// How long the first login that fails is waited after, and the longest wait, as in Vault.
+/// Default minimum and maximum backoff after a failed login, as in Vault.
 const MIN_BACKOFF: Duration = SECOND;
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
-/// `auto_auth`.
+/// Keys of the `auto_auth` stanza.
 pub const AUTO_AUTH: Table = Table {
     stanza: "auto_auth",
-    about: "How the agent logs in, and where the token goes.",
+    about: "Configures how the agent logs in and where it writes the token.",
     keys: &[
         key(
             "method",
             Takes::Stanza,
             needed,
-            "By what the agent logs in.",
+            "Auth method to log in with.",
         ),
         key(
             "sink",
             Takes::Stanza,
             none,
-            "Where the token is written; one stanza for each place.",
+            "Destination for the token. Repeat the stanza for each destination.",
         ),
         key(
             "enable_reauth_on_new_credentials",
             Takes::Flag,
             no,
-            "Whether the agent logs in again as soon as it finds other credentials than before. For method \"aws\".",
+            "Log in again as soon as the credentials change. Applies to the \"aws\" method.",
         ),
     ],
     foreign: &[],
 };
 
-/// `auto_auth { method … }`.
+/// Keys of the `auto_auth { method … }` stanza.
 pub const METHOD: Table = Table {
     stanza: "auto_auth: method",
-    about: "By what the agent logs in: `method \"approle\" { … }`, or `method { type = \"approle\" … }`. A login that \
-            fails is tried again after a wait, and a token is kept as long as it lives, however long no server answers.",
+    about: "Selects the auth method: `method \"approle\" { … }` or `method { type = \
+         \"approle\" … }`. Failed logins are retried with backoff. A token is kept until it \
+         expires, even while no server responds.",
     keys: &[
         key(
             "mount_path",
             Takes::Text("path"),
-            || "auth/ and the type".into(),
-            "Where the auth method is enabled.",
+            || "auth/ followed by the type".into(),
+            "Path where the auth method is enabled.",
         ),
         key(
             "config",
             Takes::Stanza,
             none,
-            "What the method takes: see below.",
+            "Method-specific settings; see below.",
         ),
         key(
             "min_backoff",
             Takes::Duration(Duration::from_millis(100), HOUR),
             || duration(MIN_BACKOFF),
-            "The wait after the first login that fails. Each further one is twice as long.",
+            "Delay after the first failed login. It doubles with each further failure.",
         ),
         key(
             "max_backoff",
             Takes::Duration(Duration::from_millis(100), DAY),
             || duration(MAX_BACKOFF),
-            "The longest wait.",
+            "Maximum delay between login attempts.",
         ),
         key(
             "exit_on_err",
             Takes::Flag,
             no,
-            "Whether the agent ends with an error when a login fails.",
+            "Exit with an error when a login fails.",
         ),
         key(
             "wrap_ttl",
             WRAP_TTL,
             none,
-            "The login's answer is wrapped for so long, and the one sink gets the wrapping token: the agent itself \
-             never has the token, renews nothing and passes nothing on.",
+            "Wrap the login response with this TTL and write the wrapping token to the \
+             single sink. The agent never sees the token, so it cannot renew it or use it \
+             for requests.",
         ),
     ],
     foreign: &[(
         "namespace",
-        RefusedUnless("root", "there are no namespaces: everything is in the root"),
+        RefusedUnless("root", "namespaces are not supported; only the root namespace exists"),
     )],
 };
 
-/// How the agent logs in, and where the token goes.
+/// The `auto_auth` configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AutoAuth {
-    /// `method`.
+    /// The `method` stanza.
     pub method: MethodConfig,
-    /// `sink`.
+    /// The `sink` stanzas.
     pub sinks: Vec<SinkConfig>,
 }
 
-/// By what the agent logs in.
+/// The configuration of the auto-auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MethodConfig {
-    /// The method, and what it takes.
+    /// The method and its settings.
     pub method: Method,
-    /// `mount_path`, below auth/.
+    /// `mount_path`, relative to `auth/`.
     pub mount: String,
     /// `min_backoff`.
     pub min_backoff: Duration,
@@ -120,19 +122,19 @@ pub struct MethodConfig {
 }
 
 impl AutoAuth {
-    /// Reads the stanza.
+    /// Parses the stanza.
     ///
     /// # Errors
-    /// A key is unknown, or its value is no good.
+    /// A key is unknown or has an invalid value.
     pub fn read(section: Section, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
         let mut section = section.with(&AUTO_AUTH);
         let follows_credentials = section.flag("enable_reauth_on_new_credentials")?;
         let mut methods = section.stanzas("method", true)?.into_iter();
         let Some((kind, of_method)) = methods.next() else {
-            return Err(section.error("method", "is needed: by what does the agent log in?"));
+            return Err(section.error("method", "is required"));
         };
         if let Some((_, again)) = methods.next() {
-            return Err(again.error("method", "there is a method before it"));
+            return Err(again.error("method", "only one method is allowed"));
         }
         let mut method = MethodConfig::read(&kind, of_method, warnings)?;
         method.follows_credentials = follows_credentials;
@@ -142,11 +144,12 @@ impl AutoAuth {
         }
         if method.wrap_ttl.is_some() {
             if sinks.len() != 1 {
-                let problem = "a wrapped login is opened once: it needs one sink, and no more";
+                let problem = "exactly one sink is required when the method sets wrap_ttl, because a \
+                     wrapping token is single-use";
                 return Err(section.error("sink", problem));
             }
             if sinks.iter().any(|sink| sink.wrap_ttl.is_some()) {
-                let problem = "the method has one, too: what is wrapped isn't wrapped again";
+                let problem = "cannot be set on both the method and a sink";
                 return Err(section.error("sink: wrap_ttl", problem));
             }
         }
@@ -171,7 +174,7 @@ impl MethodConfig {
         let max_backoff = max_backoff.map_or(MAX_BACKOFF.max(min_backoff), |set| set.value);
         if max_backoff < min_backoff {
             let origin = max_backoff_at.unwrap_or_else(|| section.origin());
-            return Err(section.error_at(origin, "max_backoff", "is less than min_backoff"));
+            return Err(section.error_at(origin, "max_backoff", "must not be less than min_backoff"));
         }
         section.finish(warnings)?;
         Ok(Self {
@@ -186,12 +189,12 @@ impl MethodConfig {
     }
 }
 
-/// Vault's agent takes the whole path.
+/// Parses `mount_path`. As in Vault Agent, it may include the `auth/` prefix.
 fn mount(text: &str) -> Result<String, String> {
     let path = text.trim_matches('/');
     let path = path.strip_prefix("auth/").unwrap_or(path);
     match path.is_empty() || path == "auth" {
-        true => Err("names no auth method: write auth/ and where it is enabled".to_owned()),
+        true => Err("must name an auth method's mount, such as auth/approle".to_owned()),
         false => Ok(path.to_owned()),
     }
 }

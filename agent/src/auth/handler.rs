@@ -1,5 +1,5 @@
-//! Keeps the agent logged in: a login, renewals, and the next login before the token ends, or as soon as
-//! somebody has ended it. A server that doesn't answer never costs a token that lives.
+//! Keeps the agent logged in. It renews the token, and logs in again before the token expires or as
+//! soon as it is revoked. An unreachable server never causes a valid token to be discarded.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -21,52 +21,52 @@ use crate::sink::config::SinkConfig;
 use crate::sink::{Issued, wrap_info_text};
 use crate::wait::{Backoff, part, until};
 
-/// What keeps the agent logged in.
+/// The auto-auth task.
 pub(crate) struct Handler {
     pub method: MethodConfig,
-    /// Where the token of an agent before this one may be.
+    /// Sinks that may hold a token from a previous run of the agent.
     pub sinks: Vec<SinkConfig>,
     pub clients: Clients,
     pub sessions: Publisher,
-    /// What sinks are given.
+    /// Publishes tokens to the sinks.
     pub issued: watch::Sender<Option<Arc<Issued>>>,
 }
 
-/// What came of a login.
+/// The result of a login.
 enum Login {
     Held(Token),
-    /// The token is in an answer that waits for somebody else: by this token, for so long.
+    /// A wrapped login response: the wrapping token, its TTL, and the content for the sink.
     Wrapped(Secret, Duration, Issued),
 }
 
-/// A token, and what is known of its life.
+/// A token and its expiry time.
 struct Token {
     session: Arc<Session>,
-    /// When it ends, if no renewal can move that.
+    /// The expiry time, if renewals cannot extend it.
     ends: Option<Instant>,
 }
 
-/// A token that is kept alive while another one is looked for.
+/// The previous token, which is renewed during the next login.
 struct Old {
     renewer: Renewer,
     ends: Option<Instant>,
 }
 
-/// Why a token is held no longer.
+/// The reason that renewal of a token stopped.
 enum Held {
-    /// It is time for another one.
+    /// It is time to log in again.
     Over(Old),
-    /// It has ended.
+    /// The token has expired or was revoked.
     Gone(String),
-    /// There is another client to call with.
+    /// The client was replaced.
     Elsewhere(Client),
 }
 
 impl Handler {
-    /// Runs until it is dropped.
+    /// Runs until the future is dropped.
     ///
     /// # Errors
-    /// A login has failed, and `exit_on_err` is set.
+    /// A login failed and `exit_on_err` is set.
     pub(crate) async fn run(mut self) -> Result<Infallible, String> {
         tracing::info!("starting auth handler");
         let (min, max) = (self.method.min_backoff, self.method.max_backoff);
@@ -80,7 +80,8 @@ impl Handler {
             };
             let begun = Instant::now();
             match login {
-                // `token_file` may give the same token again: the sinks have it, and the file is read once per `min_backoff`.
+                // `token_file` may return the same token again. The sinks already have it; reread
+                // the file at most once per `min_backoff`.
                 Login::Held(token) if self.is_issued(&token.session) => {
                     self.sessions.send_replace(Some(Arc::clone(&token.session)));
                     old = self.hold(token).await;
@@ -98,8 +99,7 @@ impl Handler {
                     continue;
                 }
             }
-            // Tokens that are lost as soon as they are there, such as those of few uses, must not keep the cluster
-            // busy.
+            // Back off if tokens become invalid right after login, as use-limited ones do.
             if old.is_some() || begun.elapsed() > max {
                 backoff = Backoff::new(min, max);
             } else {
@@ -108,7 +108,7 @@ impl Handler {
         }
     }
 
-    /// Logs in, however often it takes. It publishes nothing.
+    /// Logs in, retrying until it succeeds. Does not publish the token.
     async fn log_in(&mut self) -> Result<Login, String> {
         let mut backoff = Backoff::new(self.method.min_backoff, self.method.max_backoff);
         loop {
@@ -118,14 +118,15 @@ impl Handler {
                 Ok(login) => return Ok(login),
                 Err(problem) => problem,
             };
-            // There was none yet: an agent before this one may have left a token that lives.
+            // Before the first successful login, a sink may hold a valid token from a previous run.
             if self.issued.borrow().is_none()
                 && self.method.wrap_ttl.is_none()
                 && let Some(token) = self.resume(&client).await
             {
                 tracing::warn!(
                     error = problem,
-                    "error authenticating: the token of before still lives, and is used"
+                    "error authenticating; reusing the token from the previous run, which \
+                     is still valid"
                 );
                 return Ok(Login::Held(token));
             }
@@ -163,13 +164,14 @@ impl Handler {
         }
         let login = client.login(&path, &data).await.map_err(text)?;
         for warning in &login.auth.warnings {
-            tracing::warn!(warning, "the server has a word about the login");
+            tracing::warn!(warning, "the server returned a warning for the login");
         }
         tracing::info!("authentication successful, sending token to sinks");
         let auth = login.auth;
         if auth.num_uses.is_some() {
             tracing::warn!(
-                "the token is limited in uses, and the agent's own renewals spend them: set token_num_uses=0"
+                "the token has a use limit, and the agent's renewals count against it; set \
+                 token_num_uses=0"
             );
         }
         let session = Session {
@@ -189,7 +191,8 @@ impl Handler {
         Some(Token::found(holder, found))
     }
 
-    /// Whether the sinks were given this token last. The session doesn't tell: it is withdrawn a moment before its end.
+    /// Returns whether this is the token last published to the sinks. The session cannot be used
+    /// for this, because it is withdrawn just before it expires.
     fn is_issued(&self, session: &Session) -> bool {
         let issued = self.issued.borrow();
         issued
@@ -197,7 +200,7 @@ impl Handler {
             .is_some_and(|issued| issued.text.expose() == session.token.expose())
     }
 
-    /// Tells everybody of a token, the sinks too.
+    /// Publishes a token to the sinks and as the current session.
     fn publish(&self, session: &Arc<Session>) {
         let issued = Issued {
             text: session.token.clone(),
@@ -207,7 +210,7 @@ impl Handler {
         self.sessions.send_replace(Some(Arc::clone(session)));
     }
 
-    /// Keeps a token alive until it is time for another one, and gives it back if it still lives.
+    /// Renews a token until it is time to log in again. Returns it if it is still valid.
     async fn hold(&mut self, token: Token) -> Option<Old> {
         tracing::info!("starting renewal process");
         let Token {
@@ -218,14 +221,15 @@ impl Handler {
             let client = match self.renew(&session, &mut ends).await {
                 Held::Over(old) => return Some(old),
                 Held::Gone(reason) => {
-                    tracing::warn!(reason, "the token has ended, re-authenticating");
-                    // Nobody is to call with it any more.
+                    tracing::warn!(reason, "the token has expired or was revoked, re-authenticating");
+                    // Stop other tasks from using it.
                     self.sessions.send_replace(None);
                     return None;
                 }
                 Held::Elsewhere(client) => client,
             };
-            // The same token over other connections. It was sent before, so it can be sent.
+            // Move the token to the new client. This cannot fail, because the token was usable
+            // before.
             if let Ok(client) = client.with_token(session.token.clone()) {
                 session = Arc::new(Session {
                     client,
@@ -237,7 +241,8 @@ impl Handler {
         }
     }
 
-    /// Renews a token as long as that helps. `ends`: when it ends, once no renewal moves that.
+    /// Renews a token until one of the [`RenewalExit`] conditions occurs. Sets `expires_at` once
+    /// renewals can no longer extend it.
     async fn renew(&mut self, session: &Session, ends: &mut Option<Instant>) -> Held {
         let mut renewer = session.client.renewer();
         if ends.is_none() {
@@ -252,7 +257,8 @@ impl Handler {
                     RenewalEvent::Gone { reason } => return Held::Gone(reason),
                     RenewalEvent::ReachedMax { ends_at }
                     | RenewalEvent::NotRenewable { ends_at: Some(ends_at) } => {
-                        tracing::info!("the token's end can't be moved: another login follows before it");
+                        tracing::info!("the token cannot be extended further; the agent will log in \
+                             again before it expires");
                         *ends = Some(ends_at);
                         leave = Some(before(ends_at));
                     }
@@ -266,7 +272,7 @@ impl Handler {
                 }
                 changed = self.clients.changed() => match changed {
                     Ok(()) => return Held::Elsewhere(self.clients.borrow_and_update().clone()),
-                    // The agent ends.
+                    // The agent is shutting down.
                     Err(_) => pending().await,
                 },
             }
@@ -277,8 +283,8 @@ impl Handler {
         })
     }
 
-    /// Waits until the answer with the token has waited for nearly as long as it may. Once it was opened, the
-    /// agent has nothing more to do.
+    /// Waits until the wrapping token has nearly expired, and returns if it is still unused. Once
+    /// it has been unwrapped, returns only for new credentials.
     async fn await_opening(&mut self, token: Secret, ttl: Duration) {
         let expires = Instant::now() + ttl;
         sleep(ttl * 9 / 10).await;
@@ -286,7 +292,7 @@ impl Handler {
             let client = self.clients.borrow_and_update().clone();
             match client.lookup_wrapped(token.clone()).await {
                 Ok(_) => break,
-                // The server knows it no more.
+                // The server no longer knows the token, so it was unwrapped.
                 Err(error) if error.kind() == ErrorKind::Server && !error.is_transient() => {
                     match self.method.follows_credentials {
                         true => self.method.method.changed().await,
@@ -295,11 +301,11 @@ impl Handler {
                     tracing::info!("auth method found new credentials, re-authenticating");
                     return;
                 }
-                // It says nothing of the token that nobody answers.
+                // A failed request says nothing about the token.
                 Err(_) => sleep(Duration::from_millis(OPENING_LOOK_MS)).await,
             }
         }
-        tracing::info!("nobody has opened the wrapped token in its time, re-authenticating");
+        tracing::info!("the wrapping token was not unwrapped within its TTL, re-authenticating");
     }
 }
 
@@ -313,7 +319,7 @@ impl Token {
         }
     }
 
-    /// One that was there before.
+    /// Creates a token from the lookup of an existing one.
     fn found(client: Client, found: proto::TokenInfo) -> Self {
         let session = Session {
             client,
@@ -324,23 +330,24 @@ impl Token {
     }
 }
 
-/// What becomes of renewals that needs nothing to be done.
+/// Logs a renewal event that needs no action.
 fn tell(event: RenewalEvent) {
     match event {
         RenewalEvent::Renewed { warnings, .. } => {
             tracing::info!("renewed auth token");
             for warning in warnings {
-                tracing::warn!(warning, "the server has a word about the renewal");
+                tracing::warn!(warning, "the server returned a warning for the renewal");
             }
         }
         RenewalEvent::Failing { error, .. } => {
-            tracing::warn!(%error, "error renewing token: it is tried again as long as the token lives");
+            tracing::warn!(%error, "error renewing token; retrying until it expires");
         }
-        _ => tracing::info!("the token has no end that is known, and isn't renewed"),
+        _ => tracing::info!("the token has no known expiry time and will not be renewed"),
     }
 }
 
-/// Keeps the old token alive, and takes it back when it ends, if there is no new one by then.
+/// Renews the previous token during a login, and withdraws the session if that token becomes
+/// invalid first.
 async fn withdraw(sessions: Publisher, old: Option<Old>) -> Infallible {
     let Some(Old { renewer, mut ends }) = old else {
         return pending().await;
@@ -356,12 +363,13 @@ async fn withdraw(sessions: Publisher, old: Option<Old>) -> Infallible {
             () = until(ends) => break,
         }
     }
-    tracing::error!("the token has ended, and there is no other one yet");
+    tracing::error!("the token has expired or was revoked, and no new token is available yet");
     sessions.send_replace(None);
     pending().await
 }
 
-/// When to log in again: there is time for many tries, and agents that were started together don't come together.
+/// Returns when to log in again. It leaves time for many retries, with jitter to spread out agents
+/// that started together.
 fn before(ends: Instant) -> Instant {
     let now = Instant::now();
     let left = ends.saturating_duration_since(now);

@@ -1,4 +1,5 @@
-//! Auto-auth: logs in by a method, renews the token, and logs in again when that ends.
+//! Auto-auth: logs in with an auth method, renews the token, and logs in again before it expires or
+//! after it is revoked.
 
 pub mod config;
 mod handler;

@@ -1,5 +1,5 @@
-//! After a restart without what a login takes: a secret id that is good for one login, or came wrapped, is gone
-//! by then. The token that the agent itself has left in a sink may live on.
+//! Reuses the token in a sink after a restart. The login credentials may be gone by then, such as a
+//! single-use or wrapped secret ID, while the token is still valid.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -10,10 +10,10 @@ use tenure_client::{Client, Secret};
 use super::methods::read_secret;
 use crate::sink::config::SinkConfig;
 
-/// Others may write to it.
+/// The group and other write permission bits.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
-/// The token of a sink that lives, and was made by a login at this mount.
+/// Returns a valid token from a sink, if it was issued by a login at this mount.
 pub(super) async fn find(
     client: &Client,
     mount: &str,
@@ -37,7 +37,7 @@ pub(super) async fn find(
     None
 }
 
-/// What is in a file of the agent's own user that nobody else may write to.
+/// Reads a file only if it belongs to the agent's user and no other user can write to it.
 fn read(path: &Path) -> Option<Secret> {
     let found = std::fs::symlink_metadata(path).ok()?;
     let is_own = found.uid() == rustix::process::geteuid().as_raw();

@@ -1,4 +1,4 @@
-//! Finds out that somebody has ended the agent's own token. A server that doesn't answer never counts as that.
+//! Detects revocation of the agent's own token. An unreachable server never counts as a revocation.
 
 use std::future::pending;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use tokio::time::sleep;
 use crate::limits::{END_LOOK_MS, END_WATCH_RETRY_MS};
 use crate::wait::part;
 
-/// Comes when somebody has ended the token: over a stream that the server closes then, or on which it says so.
-/// Without the right to watch, it is looked for now and then.
+/// Resolves when the token is no longer valid, which a watch stream reports with an event or an
+/// error. Falls back to polling if the token may not watch.
 pub(super) async fn ended(client: &Client, accessor: &str) {
     if accessor.is_empty() {
         return pending().await;
@@ -37,7 +37,7 @@ pub(super) async fn ended(client: &Client, accessor: &str) {
                 });
             }
             Err(error) => {
-                tracing::debug!(%error, "the token's end can't be watched: it is looked for now and then");
+                tracing::debug!(%error, "failed to watch the token; polling it instead");
                 return look(client).await;
             }
         }
@@ -49,7 +49,7 @@ async fn look(client: &Client) {
     loop {
         sleep(every - part(every / 4)).await;
         match client.lookup_self().await {
-            // Each look would cost a use.
+            // Each lookup would consume a use.
             Ok(found) if found.num_uses.is_some() => return pending().await,
             Err(error) if error.reason() == Some(INVALID_TOKEN) => return,
             Ok(_) | Err(_) => {}

@@ -1,5 +1,4 @@
-//! An answer that is kept, and how long what it holds lives. What is handed out of it says what is left of that
-//! life: not what there was at first.
+//! A cached response. When it is served, its TTL field is rewritten to the remaining TTL.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,15 +11,15 @@ use zeroize::Zeroizing;
 
 use crate::limits::LAST_MS_MAX;
 
-/// Whether an answer comes from the cache.
+/// The header that reports a cache hit or miss.
 pub const X_CACHE: &str = "x-cache";
 
-/// What an answer holds that lives on.
+/// The lease or token in a response.
 #[derive(Debug)]
 pub enum Held {
     /// A lease.
     Lease {
-        /// Its id.
+        /// The lease ID.
         id: String,
     },
     /// A token.
@@ -29,35 +28,36 @@ pub enum Held {
         token: Secret,
         /// Its accessor.
         accessor: String,
-        /// Whether it lives on without the token that it was made with.
+        /// Whether it outlives the token that created it.
         is_orphan: bool,
     },
 }
 
-/// Where in a body stands how long it lives.
+/// The location of the TTL in a response body.
 #[derive(Clone, Debug)]
 pub enum LifeAt {
-    /// Seconds in a JSON text.
+    /// The byte range of a number of seconds in a JSON body.
     Json(Range<usize>),
-    /// In a message of gRPC: these bytes behind it say it anew, because of a field that is there twice the last one
-    /// counts.
+    /// A function that encodes the TTL field of a gRPC message. Appending its output overrides the
+    /// original, because the last occurrence of a protobuf field wins.
     Message(fn(i64) -> Vec<u8>),
 }
 
-/// What was found in an answer.
+/// The lease or token found in a response, with its TTL.
 #[derive(Debug)]
 pub struct Found {
-    /// What lives on.
+    /// The lease or token.
     pub held: Held,
-    /// How long.
+    /// Its TTL.
     pub life: Duration,
-    /// Whether it can be renewed. If not, its end is followed, and nobody gets it a second time.
+    /// Whether it is renewable. If not, it is tracked until it expires, but never served from the
+    /// cache.
     pub renewable: bool,
-    /// Where that stands.
+    /// The location of the TTL in the body.
     pub life_at: LifeAt,
 }
 
-/// An answer that is kept.
+/// A cached response.
 pub struct Kept {
     status: StatusCode,
     headers: HeaderMap,
@@ -68,7 +68,7 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// Keeps a copy of an answer.
+    /// Copies a response for caching.
     pub fn new(answer: &Relayed, life_at: LifeAt) -> Self {
         Self {
             status: answer.status,
@@ -80,7 +80,7 @@ impl Kept {
         }
     }
 
-    /// Bytes that it takes, about.
+    /// Returns the approximate memory size.
     pub fn bytes(&self) -> usize {
         let text = |headers: &HeaderMap| -> usize {
             let pairs = headers.iter();
@@ -91,7 +91,7 @@ impl Kept {
         self.body.len() + text(&self.headers) + self.trailers.as_ref().map_or(0, text)
     }
 
-    /// The answer, for who asks now.
+    /// Returns the response, with its TTL set to `remaining`.
     pub fn answer(&self, left: Duration) -> Relayed {
         let mut headers = self.headers.clone();
         headers.insert(X_CACHE, HeaderValue::from_static("HIT"));
@@ -122,16 +122,16 @@ impl Kept {
     }
 }
 
-/// Before each message of gRPC: whether it is compressed, and its length.
+/// Size of a gRPC message's prefix: the compression flag and the length.
 pub const PREFIX_BYTES: usize = 5;
 
-/// A message as a body.
+/// Adds the gRPC prefix to a message.
 pub fn framed(message: &[u8]) -> Vec<u8> {
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
     [&[0][..], &length.to_be_bytes(), message].concat()
 }
 
-/// Until when what lives until `end` is handed out: who gets it wants to use it.
+/// Returns the time until which an entry is served. The margin gives the recipient time to use it.
 pub fn fresh_until(end: Instant, life: Duration) -> Instant {
     let last = (life / 10).min(Duration::from_millis(LAST_MS_MAX));
     end.checked_sub(last).unwrap_or(end)

@@ -1,12 +1,12 @@
-//! By what an answer is found again. Keys are made with a secret of this process: in a log they tell nothing of
-//! the token or the password that is in them.
+//! Cache keys. They are HMACs under a per-process secret, so a logged key reveals nothing about the
+//! token or password in the request.
 
 use std::fmt;
 
 use aws_lc_rs::{hmac, rand::SystemRandom};
 use tenure_client::Secret;
 
-/// Stands for a request.
+/// The HMAC of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Key([u8; 32]);
 
@@ -16,30 +16,30 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Stands for a token.
+/// The HMAC of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Holder(Key);
 
-/// Makes keys.
+/// Derives cache keys.
 pub struct Keys(hmac::Key);
 
 impl Keys {
-    /// With a new secret.
+    /// Generates a new secret.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// The random source failed.
     pub fn new() -> std::io::Result<Self> {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new());
-        let key = key.map_err(|_| std::io::Error::other("the system gives no random bytes"))?;
+        let key = key.map_err(|_| std::io::Error::other("failed to generate random bytes"))?;
         Ok(Self(key))
     }
 
-    /// The key of a request that consists of these parts.
+    /// Returns the key of a request that consists of `parts`.
     pub fn of_request(&self, parts: &[&[u8]]) -> Key {
         let mut context = hmac::Context::with_key(&self.0);
         context.update(b"request");
         for part in parts {
-            // With its length, so that nothing can move from one part to the next.
+            // Prefix each part with its length, so that the boundaries are unambiguous.
             context.update(&(part.len() as u64).to_be_bytes());
             context.update(part);
         }
@@ -48,7 +48,7 @@ impl Keys {
         Key(key)
     }
 
-    /// What stands for a token.
+    /// Returns the hash of a token.
     pub fn of_token(&self, token: &Secret) -> Holder {
         Holder(self.of_request(&[b"token", token.expose().as_bytes()]))
     }

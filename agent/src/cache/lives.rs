@@ -1,4 +1,5 @@
-//! Keeps alive what is in the cache, and forgets what has ended, wherever that was done.
+//! Connects the cache to `lifetimes`: renews cached entries, and evicts those that expire or are
+//! revoked anywhere in the cluster.
 
 use std::sync::Arc;
 
@@ -12,12 +13,13 @@ use super::store::{Gone, Life};
 use super::{Asked, Cache, Key, LOG};
 use crate::session::{Session, Sessions};
 
-/// How the names begin under which the agent's own tokens are kept alive if they are batch tokens, which have no
-/// accessor. Each has another one: leases of one token aren't renewed with the next.
+/// Prefix of the synthetic accessors of auto-auth batch tokens, which have no real one. Each token
+/// gets its own, so that one token's leases are not renewed with the next token.
 const BATCH: &str = "auto-auth";
 
 impl Cache {
-    /// Keeps the token of auto-auth, as far as leases depend on it, and gives the name that it has here.
+    /// Registers the auto-auth token, on which cached leases depend, and returns its real or
+    /// synthetic accessor.
     pub fn keep_session(&self, session: &Session) -> String {
         let is_batch = session.accessor.is_empty();
         let accessor = match is_batch {
@@ -34,18 +36,18 @@ impl Cache {
         };
         let kept = (self.lifetimes).keep_token(&session.token, &accessor, given);
         if let Err(error) = kept {
-            debug!(target: LOG, %error, "the token isn't followed");
+            debug!(target: LOG, %error, "failed to track the auto-auth token");
         }
         accessor
     }
 
-    /// The accessor of a token that came through here.
+    /// Returns the accessor of a cached token.
     pub fn accessor_of(&self, token: &Secret) -> Option<String> {
         let holder = self.keys.of_token(token);
         self.store().accessor_of(&holder)
     }
 
-    /// Has renewed what was found in an answer.
+    /// Starts renewing the lease or token in a response.
     pub(super) fn keep_alive(&self, asked: &Asked<'_>, key: &Key, found: &Found) {
         let given = GivenLife {
             asked_at: asked.asked_at.into_std(),
@@ -65,16 +67,16 @@ impl Cache {
         };
         match kept {
             Ok(()) => debug!(target: LOG, path, method, "initiating renewal"),
-            // Nobody would tell when it ends: it is its caller's alone.
+            // Its revocation would go unnoticed, so it must not be served to anyone else.
             Err(error) => {
-                debug!(target: LOG, path, method, %error, "it can't be followed, and isn't kept");
+                debug!(target: LOG, path, method, %error, "failed to track the lease or token; not caching it");
                 let gone: Vec<Gone> = self.store().remove(key).into_iter().collect();
                 self.evicted(&gone, "unfollowed");
             }
         }
     }
 
-    /// Renews no more what isn't kept.
+    /// Stops renewing removed entries.
     pub(super) fn let_go(&self, gone: &[Gone]) {
         for (_, entry) in gone {
             match &entry.life {
@@ -84,7 +86,7 @@ impl Cache {
         }
     }
 
-    /// Follows the token of auto-auth, whichever it is, until it is stopped.
+    /// Registers each new auto-auth token, until `stop` is cancelled.
     pub async fn follow_sessions(self: Arc<Self>, mut sessions: Sessions, stop: CancellationToken) {
         loop {
             let session = sessions.borrow_and_update().clone();
@@ -99,7 +101,7 @@ impl Cache {
         }
     }
 
-    /// Follows what becomes of tokens and leases, until it is stopped.
+    /// Applies renewal and revocation events to the cache, until `stop` is cancelled.
     pub async fn follow(self: Arc<Self>, stop: CancellationToken) {
         while let Some((kept, change)) = stop.run_until_cancelled(self.lifetimes.next()).await {
             self.take(&kept, change);
@@ -112,7 +114,7 @@ impl Cache {
                 self.renewed(kept, ends_at.into())
             }
             RenewalEvent::Failing { error, .. } => {
-                debug!(target: LOG, %error, "a renewal failed, and is tried again");
+                debug!(target: LOG, %error, "renewal failed; retrying");
             }
             RenewalEvent::Gone { reason } => self.ended(kept, &reason),
             _ => {}
@@ -140,7 +142,8 @@ impl Cache {
         let gone = match kept {
             Renewable::Lease(id) => self.store().remove_lease(id),
             Renewable::NamedToken(accessor) => {
-                // Who revokes it may let its children live on. Of each that has ended, too, it is told here.
+                // The token may have been revoked without its children. Revoked children get their
+                // own events.
                 let mut store = self.store();
                 let token = store.token_of(accessor);
                 token.map_or_else(Vec::new, |token| store.remove_orphaning(&token))
@@ -148,7 +151,7 @@ impl Cache {
             Renewable::Token => return,
         };
         if !gone.is_empty() {
-            debug!(target: LOG, reason, "ended in the cluster");
+            debug!(target: LOG, reason, "expired or revoked in the cluster");
         }
         self.evicted(&gone, "ended");
     }
@@ -178,7 +181,7 @@ mod tests {
         Cache::new(&Metrics::new(), Lifetimes::new(clients, sessions)).unwrap()
     }
 
-    /// Keeps a token that was made with another one.
+    /// Caches a token, optionally as a child of `parent`.
     fn keep(cache: &Cache, request: &str, token: &str, parent: Option<&Secret>) {
         let asked = Asked {
             key: cache.key_of(&[request.as_bytes()]),

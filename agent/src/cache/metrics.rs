@@ -1,4 +1,4 @@
-//! What the cache counts.
+//! Cache metrics.
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -16,7 +16,7 @@ struct Evicted {
     reason: &'static str,
 }
 
-/// Its counters.
+/// The cache's counters and gauges.
 #[derive(Default)]
 pub struct CacheMetrics {
     asked: Family<Answered, Counter>,
@@ -26,39 +26,39 @@ pub struct CacheMetrics {
 }
 
 impl CacheMetrics {
-    /// Registers them.
+    /// Creates and registers the metrics.
     pub fn new(metrics: &Metrics) -> Self {
         let cache = Self::default();
         metrics.register(|registry| {
             registry.register(
                 "agent_cache_requests",
-                "Requests whose answer may be kept, by whether it was",
+                "Cacheable requests, by cache result",
                 cache.asked.clone(),
             );
             registry.register(
                 "agent_cache_evictions",
-                "Answers that are no more kept, by reason",
+                "Cache evictions, by reason",
                 cache.evicted.clone(),
             );
             let entries = cache.entries.clone();
-            registry.register("agent_cache_entries", "Answers that are kept", entries);
-            registry.register("agent_cache_bytes", "Bytes of them", cache.bytes.clone());
+            registry.register("agent_cache_entries", "Number of cached responses", entries);
+            registry.register("agent_cache_bytes", "Total size of cached responses in bytes", cache.bytes.clone());
         });
         cache
     }
 
-    /// Counts a request.
+    /// Counts a cache hit or miss.
     pub fn asked(&self, is_hit: bool) {
         let result = if is_hit { "hit" } else { "miss" };
         self.asked.get_or_create(&Answered { result }).inc();
     }
 
-    /// Counts an answer that has gone.
+    /// Counts an eviction.
     pub fn evicted(&self, reason: &'static str) {
         self.evicted.get_or_create(&Evicted { reason }).inc();
     }
 
-    /// Notes how much there is.
+    /// Sets the size gauges.
     pub fn holds(&self, entries: usize, bytes: usize) {
         self.entries.set(i64::try_from(entries).unwrap_or(i64::MAX));
         self.bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));

@@ -1,5 +1,8 @@
-//! Answers that hold a token or a lease, kept by request and token as long as they live. It must never hand out
-//! what it knows to have ended, nor an answer to anybody but who shows the same token and asks the same.
+//! Caches responses that contain a token or a lease, keyed by the request and its token, for as
+//! long as they are valid.
+//!
+//! The cache must never serve a token or lease that it knows is expired or revoked, and must serve
+//! a response only for an identical request with the same token.
 
 pub mod kept;
 mod key;
@@ -26,62 +29,62 @@ use self::store::{Entry, Gone, Life, Store};
 use crate::lifetimes::Lifetimes;
 use crate::limits::{CACHE_BYTES_MAX, CACHE_ENTRIES_MAX, CACHE_SWEEP_MS, LEASE_ENDS_MAX};
 
-/// The name of the cache in the log: that of Vault's agent.
+/// The cache's log target, which matches Vault Agent's.
 pub const LOG: &str = "tenure_agent::cache::leasecache";
 
-/// What a request ends.
+/// What a proxied request revokes.
 #[derive(Debug)]
 pub enum Ends {
-    /// The token that it is made with.
+    /// The request's own token.
     OwnToken,
-    /// A token with all that it made.
+    /// A token, with its children and leases.
     Token(Secret),
     /// A token and its leases, but not its children.
     Orphaning(Secret),
-    /// The token of an accessor.
+    /// The token with this accessor.
     Accessor(String),
     /// A lease.
     Lease(String),
-    /// The leases under a path, and the tokens that were made there.
+    /// The leases under a path, and the tokens issued there.
     Prefix(String),
 }
 
-/// What is cleared by hand.
+/// The entries that a cache-clear request removes.
 #[derive(Debug)]
 pub enum Clear {
-    /// What was asked for by this path.
+    /// Responses to requests for this path.
     RequestPath(String),
     /// This lease.
     Lease(String),
-    /// This token, with all that it made.
+    /// This token, with its children and leases.
     Token(Secret),
-    /// The token of this accessor.
+    /// The token with this accessor.
     Accessor(String),
     /// Everything.
     All,
 }
 
-/// A request whose answer is kept.
+/// A request whose response can be cached.
 pub struct Asked<'a> {
-    /// What stands for it.
+    /// Its cache key.
     pub key: Key,
-    /// Its path, as it may be logged.
+    /// Its path, in a form that is safe to log.
     pub path: &'a str,
-    /// Its verb.
+    /// Its HTTP method.
     pub method: &'a str,
-    /// The token that it was made with.
+    /// Its token.
     pub token: Option<&'a Secret>,
-    /// The accessor of that.
+    /// That token's accessor.
     pub accessor: Option<String>,
-    /// When it was made.
+    /// When the request was sent.
     pub asked_at: Instant,
 }
 
-/// The cache.
+/// The lease cache.
 pub struct Cache {
     keys: Keys,
     store: Mutex<Store>,
-    /// Equal requests at once.
+    /// Coalesces identical concurrent requests.
     pub sharing: Sharing,
     metrics: CacheMetrics,
     lease_ends: broadcast::Sender<Arc<str>>,
@@ -89,10 +92,10 @@ pub struct Cache {
 }
 
 impl Cache {
-    /// An empty one.
+    /// Creates an empty cache.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// The random source failed.
     pub fn new(metrics: &Metrics, lifetimes: Lifetimes) -> std::io::Result<Self> {
         Ok(Self {
             keys: Keys::new()?,
@@ -104,7 +107,8 @@ impl Cache {
         })
     }
 
-    /// The ids of leases and the accessors of tokens that were kept, and have ended or were cleared.
+    /// Subscribes to the lease IDs and token accessors of entries that expire, are revoked or are
+    /// cleared.
     pub fn lease_ends(&self) -> broadcast::Receiver<Arc<str>> {
         self.lease_ends.subscribe()
     }
@@ -113,23 +117,23 @@ impl Cache {
         self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What stands for a request that consists of these parts.
+    /// Returns the cache key of a request that consists of `parts`.
     pub fn key_of(&self, parts: &[&[u8]]) -> Key {
         self.keys.of_request(parts)
     }
 
-    /// Whether a token was handed out through here, and lives as far as is known.
+    /// Returns whether a token was issued through this agent and is not known to be invalid.
     pub fn knows(&self, token: &Secret) -> bool {
         let holder = self.keys.of_token(token);
         self.store().knows(&holder)
     }
 
-    /// Whether two tokens are the same.
+    /// Returns whether two tokens are equal.
     pub fn is_same(&self, one: &Secret, other: &Secret) -> bool {
         self.keys.of_token(one) == self.keys.of_token(other)
     }
 
-    /// The answer to a request that was answered before.
+    /// Returns the cached response for `key`.
     pub fn find(&self, key: &Key) -> Option<Relayed> {
         let now = Instant::now();
         let answer = self
@@ -140,7 +144,7 @@ impl Cache {
         answer
     }
 
-    /// Keeps an answer in which something was found that lives on.
+    /// Caches a response that contains a lease or token, and starts renewing it.
     pub fn keep(&self, asked: &Asked<'_>, answer: &Relayed, found: Found) {
         let (path, method) = (asked.path, asked.method);
         let owner = asked.token.map(|token| self.keys.of_token(token));
@@ -172,8 +176,8 @@ impl Cache {
             fresh_until: fresh_until(end, found.life),
         };
         let mut store = self.store();
-        // Equal requests may have gone side by side: each caller uses what he got. The first answer is the one that is
-        // found again, and the others live on beside it.
+        // Identical requests may have run concurrently, and each caller uses its own response.
+        // Serve the first from the cache, and keep renewing the others under a different key.
         let is_taken = (store.find(&asked.key, now)).is_some_and(|first| first.life != entry.life);
         let key = match is_taken || !found.renewable {
             false => asked.key,
@@ -181,12 +185,12 @@ impl Cache {
         };
         let gone = store.insert(key, entry);
         drop(store);
-        // Nobody ends their leases: who was given them may use them until they end by themselves.
+        // Eviction does not revoke leases. Their holders can use them until they expire.
         self.evicted(&gone, "room");
         self.keep_alive(asked, &key, &found);
     }
 
-    /// Under this key something is kept alive without being handed out.
+    /// Returns a key that matches no request, for an entry that is renewed but never served.
     fn key_of_no_request(&self, life: &Life) -> Key {
         match life {
             Life::Lease(id) => self.key_of(&[b"lease", id.as_bytes()]),
@@ -194,7 +198,7 @@ impl Cache {
         }
     }
 
-    /// Forgets what a request has ended.
+    /// Evicts the entries that a request has revoked.
     pub fn end(&self, ends: &Ends, own: Option<&Secret>) {
         let gone = match ends {
             Ends::OwnToken => own.map_or_else(Vec::new, |token| self.remove_token(token)),
@@ -207,7 +211,8 @@ impl Cache {
             Ends::Lease(id) => self.store().remove_lease(id),
             Ends::Prefix(prefix) => self.remove_prefix(prefix, own),
         };
-        // Also if nothing was left: the watch may have told of it first.
+        // Log even if nothing was removed, because the watch may have reported the revocation
+        // first.
         match ends {
             Ends::Lease(_) | Ends::Prefix(_) | Ends::Accessor(_) => {
                 debug!(target: LOG, "cancelling context of index attached to accessor");
@@ -221,8 +226,9 @@ impl Cache {
         self.evicted(&gone, "revoked");
     }
 
-    /// Hands out nothing more of what lies under a revoked prefix. Without sudo a caller ends only its own leases, and
-    /// the answer doesn't tell: so all else is renewed until the cluster says that it has ended.
+    /// Stops serving everything under a revoked prefix. Without sudo, a caller revokes only its own
+    /// leases, and the response does not say which case applied. Other callers' entries are
+    /// therefore renewed until the cluster reports their revocation.
     fn remove_prefix(&self, prefix: &str, caller: Option<&Secret>) -> Vec<Gone> {
         let caller = caller.map(|token| self.keys.of_token(token));
         let mut store = self.store();
@@ -253,7 +259,7 @@ impl Cache {
         token.map_or_else(Vec::new, |token| store.remove_token(&token))
     }
 
-    /// Forgets what somebody wants to be forgotten. What was handed out lives on until its end.
+    /// Removes entries on request, without revoking them.
     pub fn clear(&self, clear: &Clear) {
         let gone = match clear {
             Clear::RequestPath(path) => self.store().remove_all(|entry| *entry.path == **path),
@@ -286,7 +292,7 @@ impl Cache {
             self.metrics.evicted(why);
             if !matches!(why, "room" | "unfollowed") {
                 let (Life::Lease(id) | Life::Token(_, id)) = &entry.life;
-                // Nobody may follow them.
+                // There may be no subscribers.
                 let _ = self.lease_ends.send(Arc::from(id.as_str()));
             }
         }
@@ -294,7 +300,7 @@ impl Cache {
         self.metrics.holds(entries, bytes);
     }
 
-    /// Forgets what is over, every so often, until it is stopped.
+    /// Periodically evicts expired entries, until `stop` is cancelled.
     pub async fn sweep(self: Arc<Self>, stop: CancellationToken) {
         let mut every = tokio::time::interval(Duration::from_millis(CACHE_SWEEP_MS));
         while stop.run_until_cancelled(every.tick()).await.is_some() {
@@ -305,7 +311,7 @@ impl Cache {
     }
 }
 
-/// Whether a path is that of a prefix or below it.
+/// Returns whether `path` equals `prefix` or is below it.
 fn is_below(path: &str, prefix: &str) -> bool {
     let rest = path.strip_prefix(prefix.trim_end_matches('/'));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

@@ -1,5 +1,6 @@
-//! Equal requests at once make one call to the cluster. Whoever comes later waits, and finds its answer in the
-//! cache. Where answers aren't kept, nobody waits twice: a path is remembered that holds nothing on a lease.
+//! Coalesces identical concurrent requests into one cluster call. Later requests wait, then find
+//! the response in the cache. Paths whose responses have no lease are remembered, so that requests
+//! for them do not wait again.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,28 +10,28 @@ use tokio::sync::watch;
 use super::Key;
 use crate::limits::{PLAIN_PATHS_MAX, SHARED_CALLS_MAX};
 
-/// What came of a call.
+/// The outcome of a shared call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Its answer is kept.
+    /// The response was cached.
     Kept,
-    /// Its answer is for its caller alone.
+    /// The response is not cacheable.
     Plain,
-    /// It was refused, or not answered.
+    /// The call failed.
     Failed,
 }
 
-/// What to do with a request whose answer may be kept.
+/// A cacheable request's role in a shared call.
 pub enum Turn {
-    /// Make the call, and tell the others.
+    /// Make the call, and notify the waiters.
     First(Lead),
-    /// Somebody makes it: wait until it is done.
+    /// Wait for the call that is in progress.
     Wait(watch::Receiver<Option<Outcome>>),
-    /// Make the call: nobody waits for it.
+    /// Make the call without sharing it.
     Alone,
 }
 
-/// The calls that others wait for.
+/// The shared calls in progress.
 #[derive(Clone, Default)]
 pub struct Sharing(Arc<Calls>);
 
@@ -40,7 +41,7 @@ struct Calls {
     plain: Mutex<HashSet<Key>>,
 }
 
-/// A call for which others wait. Dropped, it has failed.
+/// The guard of a shared call. Dropping it without `done` reports a failure.
 pub struct Lead {
     calls: Arc<Calls>,
     key: Key,
@@ -49,7 +50,7 @@ pub struct Lead {
 }
 
 impl Sharing {
-    /// Whose turn it is. `path` stands for the verb and the path alone.
+    /// Returns a request's role. `path` is the key of only its method and path.
     pub fn turn(&self, key: Key, path: Key) -> Turn {
         let plain = self.0.plain.lock().unwrap_or_else(PoisonError::into_inner);
         if plain.contains(&path) {
@@ -79,7 +80,7 @@ impl Sharing {
 }
 
 impl Lead {
-    /// Tells the others.
+    /// Notifies the waiters.
     pub fn done(self, outcome: Outcome) {
         if outcome == Outcome::Plain {
             let mut plain = self
@@ -107,7 +108,7 @@ impl Drop for Lead {
     }
 }
 
-/// Waits for somebody else's call.
+/// Waits for the outcome of another request's call.
 pub async fn outcome_of(mut call: watch::Receiver<Option<Outcome>>) -> Outcome {
     match call.wait_for(Option::is_some).await {
         Ok(outcome) => outcome.unwrap_or(Outcome::Failed),

@@ -1,5 +1,5 @@
-//! The answers that are kept, and by what each of them is found: its request, its lease, its token, who made it.
-//! Pure: what is said of it, and what becomes of leases, is up to the caller.
+//! The cache's LRU store, indexed by request, lease, token, accessor and owner. Logging and renewal
+//! are up to the caller.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -9,30 +9,30 @@ use tokio::time::Instant;
 use super::kept::Kept;
 use super::{Holder, Key};
 
-/// What lives on, as the store knows it.
+/// The lease or token in an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Life {
-    /// A lease, by its id.
+    /// A lease ID.
     Lease(String),
-    /// A token, and its accessor.
+    /// A token and its accessor.
     Token(Holder, String),
 }
 
-/// An answer with what is known of it.
+/// A cached response and its metadata.
 pub struct Entry {
-    /// The answer.
+    /// The response.
     pub kept: Kept,
-    /// What it holds.
+    /// The lease or token that it contains.
     pub life: Life,
-    /// The token that it was made with, and that it ends with.
+    /// The token that created it, and whose revocation also revokes it.
     pub owner: Option<Holder>,
-    /// The path of its request, as it may be logged.
+    /// The request's path, in a form that is safe to log.
     pub path: Arc<str>,
-    /// The verb of its request.
+    /// The request's HTTP method.
     pub method: Arc<str>,
-    /// When it ends.
+    /// The expiry time.
     pub end: Instant,
-    /// Until when it is handed out.
+    /// The time until which it is served.
     pub fresh_until: Instant,
 }
 
@@ -42,10 +42,10 @@ struct Slot {
     bytes: usize,
 }
 
-/// An answer that is no more kept.
+/// An entry that was removed from the store.
 pub type Gone = (Key, Entry);
 
-/// The answers.
+/// The cached entries and their indexes.
 pub struct Store {
     slots: HashMap<Key, Slot>,
     by_use: BTreeMap<u64, Key>,
@@ -60,7 +60,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// An empty one, with its bounds.
+    /// Creates an empty store with these limits.
     pub fn new(entries_max: usize, bytes_max: usize) -> Self {
         Self {
             slots: HashMap::new(),
@@ -76,7 +76,7 @@ impl Store {
         }
     }
 
-    /// How many answers there are, and how many bytes.
+    /// Returns the number of entries and their total size in bytes.
     pub fn size(&self) -> (usize, usize) {
         (self.slots.len(), self.bytes)
     }
@@ -90,13 +90,13 @@ impl Store {
         }
     }
 
-    /// The answer to a request, if it is still good.
+    /// Returns the entry for a request, if it is still fresh.
     pub fn find(&mut self, key: &Key, now: Instant) -> Option<&Entry> {
         let entry = &self.slots.get(key)?.entry;
         if entry.fresh_until <= now {
             return None;
         }
-        // Who uses a token keeps it here.
+        // Using an entry also counts as a use of its owner token.
         let owner = entry.owner.and_then(|owner| self.by_token.get(&owner));
         if let Some(owner) = owner.copied() {
             self.touch(&owner);
@@ -105,7 +105,7 @@ impl Store {
         self.slots.get(key).map(|slot| &slot.entry)
     }
 
-    /// Whether a token came through here.
+    /// Returns whether a token is cached, and marks it as used.
     pub fn knows(&mut self, token: &Holder) -> bool {
         let key = self.by_token.get(token).copied();
         if let Some(key) = &key {
@@ -114,10 +114,10 @@ impl Store {
         key.is_some()
     }
 
-    /// Keeps an answer, and gives those that had to go for it.
+    /// Inserts an entry, and returns those that it replaced or evicted.
     pub fn insert(&mut self, key: Key, entry: Entry) -> Vec<Gone> {
         let mut gone: Vec<Gone> = self.remove(&key).into_iter().collect();
-        // The same under another request: the later one counts.
+        // If the same lease or token is cached under another key, the newer entry wins.
         let same = match &entry.life {
             Life::Lease(id) => self.by_lease.get(id),
             Life::Token(holder, _) => self.by_token.get(holder),
@@ -150,7 +150,7 @@ impl Store {
         gone
     }
 
-    /// Takes one answer out.
+    /// Removes one entry.
     pub fn remove(&mut self, key: &Key) -> Option<Gone> {
         let Slot { entry, used, bytes } = self.slots.remove(key)?;
         self.by_use.remove(&used);
@@ -173,7 +173,7 @@ impl Store {
         Some((*key, entry))
     }
 
-    /// Takes out a token and all that was made with it and with its children.
+    /// Removes a token with all its descendants and their leases.
     pub fn remove_token(&mut self, token: &Holder) -> Vec<Gone> {
         let mut gone = Vec::new();
         let mut tokens = vec![*token];
@@ -195,7 +195,7 @@ impl Store {
         gone
     }
 
-    /// Takes out a token and its leases; the tokens that it made live on without it.
+    /// Removes a token and its leases, and orphans its children.
     pub fn remove_orphaning(&mut self, token: &Holder) -> Vec<Gone> {
         let made = self.by_owner.remove(token).into_iter().flatten();
         let (children, leases): (Vec<Key>, Vec<Key>) = made.partition(|key| {
@@ -212,13 +212,13 @@ impl Store {
         keys.iter().filter_map(|key| self.remove(key)).collect()
     }
 
-    /// Takes out the lease of this id.
+    /// Removes a lease by its ID.
     pub fn remove_lease(&mut self, id: &str) -> Vec<Gone> {
         let key = self.by_lease.get(id).copied();
         key.and_then(|key| self.remove(&key)).into_iter().collect()
     }
 
-    /// The token of this accessor.
+    /// Returns the token with this accessor.
     pub fn token_of(&self, accessor: &str) -> Option<Holder> {
         let slot = self.slots.get(self.by_accessor.get(accessor)?)?;
         match &slot.entry.life {
@@ -227,7 +227,7 @@ impl Store {
         }
     }
 
-    /// Takes out all that `is_meant`, and what was made with tokens among it.
+    /// Removes all matching entries, and the descendants of the tokens among them.
     pub fn remove_all(&mut self, is_meant: impl Fn(&Entry) -> bool) -> Vec<Gone> {
         let meant = self.slots.iter().filter(|(_, slot)| is_meant(&slot.entry));
         let keys: Vec<Key> = meant.map(|(key, _)| *key).collect();
@@ -239,7 +239,7 @@ impl Store {
                     gone.extend(self.remove(&key));
                     continue;
                 }
-                // It went with its parent.
+                // Already removed with its parent.
                 None => continue,
             };
             gone.extend(self.remove_token(&token));
@@ -247,7 +247,8 @@ impl Store {
         gone
     }
 
-    /// Takes over when what is at a key ends. The margin before its end stays, also when renewals give less and less.
+    /// Updates an entry's expiry time. The margin before expiry stays the same, even as renewals
+    /// get shorter.
     pub fn renewed(&mut self, key: &Key, end: Instant) -> Option<&Entry> {
         let entry = &mut self.slots.get_mut(key)?.entry;
         let margin = entry.end.saturating_duration_since(entry.fresh_until);
@@ -255,7 +256,7 @@ impl Store {
         Some(entry)
     }
 
-    /// The accessor of a token.
+    /// Returns a token's accessor.
     pub fn accessor_of(&self, token: &Holder) -> Option<String> {
         let slot = self.slots.get(self.by_token.get(token)?)?;
         match &slot.entry.life {
@@ -264,12 +265,12 @@ impl Store {
         }
     }
 
-    /// Where a lease is.
+    /// Returns the key of a lease's entry.
     pub fn at_lease(&self, id: &str) -> Option<Key> {
         self.by_lease.get(id).copied()
     }
 
-    /// Where a token is.
+    /// Returns the key of the entry for the token with this accessor.
     pub fn at_accessor(&self, accessor: &str) -> Option<Key> {
         self.by_accessor.get(accessor).copied()
     }

@@ -1,4 +1,4 @@
-//! The stanza `vault`, or `tenure`: where the cluster is, and how the agent reaches it.
+//! The `vault` stanza, also accepted as `tenure`: the cluster's addresses and TLS settings.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -13,24 +13,24 @@ use super::options::{Options, of_env};
 use super::{keys, take};
 use crate::limits::CLUSTER_CALL_MS_MAX;
 
-const NO_SKIPPING: &str = "certificates are always verified: give the authority's as ca_cert";
+const NO_SKIPPING: &str = "certificate verification cannot be disabled; set ca_cert to the CA certificate instead";
 
-/// Where the cluster is, and how the agent reaches it.
+/// How the agent connects to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
-    /// `address`: at least one. The first is asked first.
+    /// `address`: one or more URLs, tried in order.
     pub addresses: Vec<ApiUrl>,
-    /// `ca_cert`: a file of authorities (PEM).
+    /// `ca_cert`: a PEM file of CA certificates.
     pub ca_cert: Option<PathBuf>,
-    /// `ca_path`: a folder of such files.
+    /// `ca_path`: a directory of such files.
     pub ca_path: Option<PathBuf>,
-    /// `TENURE_CACERT_BYTES`: the authorities themselves, where there is neither.
+    /// `TENURE_CACERT_BYTES`: PEM CA certificates, used if neither of those is set.
     pub ca_pem: Option<String>,
-    /// `client_cert`, `client_key`: what the agent shows to servers that ask for a certificate.
+    /// `client_cert`, `client_key`: the client certificate for mutual TLS.
     pub client_identity: Option<(PathBuf, PathBuf)>,
-    /// `tls_server_name`: the name that the servers' certificates must have.
+    /// `tls_server_name`: the name to verify in the servers' certificates.
     pub tls_server_name: Option<String>,
-    /// `retry { num_retries = -1 }`: no call is tried again.
+    /// `retry { num_retries = -1 }`: disables retries.
     pub never_retry: bool,
 }
 
@@ -97,7 +97,7 @@ impl Draft {
             _ => {
                 return Err(ConfigError::Missing {
                     key: "vault: client_cert, client_key",
-                    problem: "one needs the other",
+                    problem: "must be set together",
                 });
             }
         };
@@ -132,13 +132,14 @@ impl Draft {
     }
 }
 
-/// Negative: never. The default (0) and all else: until the call's time is over.
+/// Returns whether `num_retries` disables retries, which a negative number does. Any other value
+/// retries until the call's deadline.
 fn as_retries(value: &Value) -> Result<bool, String> {
     let text = as_string(value)?;
     let number: i64 = text
         .trim()
         .parse()
-        .map_err(|_| format!("{text:?} is not a whole number"))?;
+        .map_err(|_| format!("{text:?} is not an integer"))?;
     Ok(number < 0)
 }
 
@@ -152,7 +153,7 @@ fn addresses(value: &Value) -> Result<Vec<ApiUrl>, String> {
     };
     let found: Vec<_> = elements.iter().map(one).collect::<Result<_, _>>()?;
     match found.is_empty() {
-        true => Err("is empty".to_owned()),
+        true => Err("must not be empty".to_owned()),
         false => Ok(found),
     }
 }
@@ -164,10 +165,11 @@ fn several(text: &str) -> Result<Vec<ApiUrl>, String> {
 }
 
 impl ClusterConfig {
-    /// A client without a token. Reads the certificates. Must be called within a tokio runtime.
+    /// Creates a client without a token, reading the certificate files. Must be called inside a
+    /// Tokio runtime.
     ///
     /// # Errors
-    /// A file can't be read, or holds no certificate.
+    /// A file is unreadable or contains no certificate.
     pub fn client(&self) -> Result<Client, String> {
         let addresses = self.addresses.iter().map(ToString::to_string);
         let mut builder = Client::builder()
@@ -181,7 +183,7 @@ impl ClusterConfig {
             .map_err(|error| error.to_string())
     }
 
-    /// When each certificate file was written last.
+    /// Returns the modification time of each certificate file.
     pub(crate) fn certificates_written(&self) -> Vec<Option<SystemTime>> {
         let identity = self.client_identity.iter();
         let identity = identity.flat_map(|(certificate, key)| [certificate, key]);
@@ -214,7 +216,7 @@ impl ClusterConfig {
         }
         if let Some((certificate, key)) = &self.client_identity {
             let key = String::from_utf8(read(key)?)
-                .map_err(|_| format!("{}: is no PEM file", key.display()))?;
+                .map_err(|_| format!("{}: not a PEM file", key.display()))?;
             builder = builder.client_certificate(read(certificate)?, Secret::new(key));
         }
         Ok(match &self.tls_server_name {

@@ -1,12 +1,12 @@
-//! The keys at the top of the file and of the cluster. `docs/agent-configuration.md` is made of these tables
-//! and of those of the other stanzas, which are listed here.
+//! The top-level and `vault` configuration keys. `docs/agent-configuration.md` is generated from
+//! these tables and those of the other stanzas, which are listed here.
 
 use tenure_edge::config::keys::Foreign::{Ignored, RefusedUnlessFalse};
 use tenure_edge::config::keys::{ForeignKeys, PATH, TEXT, Table, Takes, key, no, none};
 
 use crate::{auth, proxy, sink, template};
 
-/// All tables, in the order of the documentation. Each module adds its own.
+/// Returns all tables, in documentation order.
 pub fn tables() -> Vec<&'static Table> {
     let mut tables = vec![
         &TOP,
@@ -22,97 +22,97 @@ pub fn tables() -> Vec<&'static Table> {
     tables
 }
 
-const STDERR_LOGS: &str = "logs go to standard error: let the service manager keep them";
+const STDERR_LOGS: &str = "logs go to standard error; use the service manager to store them";
 
-/// What stands outside of all stanzas.
+/// The top-level keys.
 pub const TOP: Table = Table {
     stanza: "",
-    about: "What stands outside of all stanzas.",
+    about: "Top-level settings.",
     keys: &[
         key(
             "vault",
             Takes::Stanza,
             none,
-            "Where the cluster is, and how the agent reaches it.",
+            "Address and TLS settings of the cluster.",
         ),
-        key("tenure", Takes::Stanza, none, "The same as `vault`."),
+        key("tenure", Takes::Stanza, none, "Alias for `vault`."),
         key(
             "auto_auth",
             Takes::Stanza,
             none,
-            "How the agent logs in, and where the token goes.",
+            "Configures how the agent logs in and where it writes the token.",
         ),
         key(
             "listener",
             Takes::Stanza,
             none,
-            "Where services are answered; one stanza for each address.",
+            "Address on which the agent serves requests. Repeat the stanza for each address.",
         ),
         key(
             "cache",
             Takes::Stanza,
             none,
-            "Answers with tokens and leases are kept as long as these live.",
+            "Caches responses that contain tokens or leases for as long as these are valid.",
         ),
         key(
             "api_proxy",
             Takes::Stanza,
             none,
-            "With which token requests are passed on.",
+            "Selects the token used for forwarded requests.",
         ),
         key(
             "template",
             Takes::Stanza,
             none,
-            "A file that is made of secrets; one stanza for each.",
+            "File to render from secrets. Repeat the stanza for each file.",
         ),
         key(
             "template_config",
             Takes::Stanza,
             none,
-            "What holds for all templates.",
+            "Settings shared by all templates.",
         ),
         key(
             "env_template",
             Takes::Stanza,
             none,
-            "A variable, made of secrets, of the program that `exec` runs.",
+            "Environment variable to render from secrets for the `exec` child process.",
         ),
         key(
             "exec",
             Takes::Stanza,
             none,
-            "A program that gets secrets as variables of its environment.",
+            "Child process that receives secrets as environment variables.",
         ),
         key(
             "pid_file",
             PATH,
             none,
-            "Where the agent writes its process id. It is removed at the end.",
+            "File to write the agent's process ID to. It is removed on exit.",
         ),
         key(
             "exit_after_auth",
             Takes::Flag,
             no,
-            "Whether the agent ends once each sink has the token and each template is written.",
+            "Exit once the token is written to every sink and every template is rendered.",
         ),
         key(
             "log_level",
             Takes::Text("`trace`, `debug`, `info`, `warn` or `error`"),
             || "info".into(),
-            "How much is logged, to standard error.",
+            "Log level. Logs go to standard error.",
         ),
         key(
             "log_format",
             Takes::Text("`standard` or `json`"),
             || "standard".into(),
-            "Text for people, or a JSON object a line.",
+            "Log format: human-readable text, or one JSON object per line.",
         ),
     ],
     foreign: TOP_OF_OTHERS,
 };
 
-/// What Vault's and OpenBao's agents know there, and Tenure has no use for.
+/// Top-level keys of Vault's and OpenBao's agents that Tenure ignores.
 const TOP_OF_OTHERS: ForeignKeys = &[
     ("log_file", Ignored(STDERR_LOGS)),
     ("log_rotate_bytes", Ignored(STDERR_LOGS)),
@@ -120,81 +120,84 @@ const TOP_OF_OTHERS: ForeignKeys = &[
     ("log_rotate_max_files", Ignored(STDERR_LOGS)),
     (
         "disable_idle_connections",
-        Ignored("one connection to a server carries all requests"),
+        Ignored("all requests to a server share one connection"),
     ),
     (
         "disable_keep_alives",
-        Ignored("one connection to a server carries all requests"),
+        Ignored("all requests to a server share one connection"),
     ),
     (
         "telemetry",
-        Ignored("metrics are at /agent/v1/metrics of a listener"),
+        Ignored("metrics are served at /agent/v1/metrics on each listener"),
     ),
 ];
 
-/// `vault`, `tenure`.
+/// Keys of the `vault` or `tenure` stanza.
 pub const CLUSTER: Table = Table {
     stanza: "vault",
-    about: "Where the cluster is, and how the agent reaches it. `tenure` is the same. Flags of the command go before \
-            the environment (`TENURE_ADDR`, `TENURE_CACERT`, `TENURE_CAPATH`, `TENURE_CACERT_BYTES`, `TENURE_CLIENT_CERT`, `TENURE_CLIENT_KEY`, \
-            `TENURE_TLS_SERVER_NAME`, and the same with `VAULT_`), and that before the file.",
+    about: "Address and TLS settings of the cluster. `tenure` is an alias. Command-line flags \
+         override the environment (`TENURE_ADDR`, `TENURE_CACERT`, `TENURE_CAPATH`, \
+         `TENURE_CACERT_BYTES`, `TENURE_CLIENT_CERT`, `TENURE_CLIENT_KEY`, \
+         `TENURE_TLS_SERVER_NAME`, and their `VAULT_` equivalents), which overrides the \
+         file.",
     keys: &[
         key(
             "address",
-            Takes::Text("URL, or several: a list, or a string with commas"),
+            Takes::Text("URL, or a list or comma-separated string of URLs"),
             || "https://127.0.0.1:8200".into(),
-            "The servers. Another one is asked where one is away.",
+            "Server addresses. If one is unreachable, the agent tries the next.",
         ),
         key(
             "ca_cert",
             PATH,
-            || "the system's".into(),
-            "The authorities that the servers' certificates are checked by (PEM).",
+            || "the system trust store".into(),
+            "PEM file of CA certificates for verifying the servers.",
         ),
-        key("ca_path", PATH, none, "A folder of such files."),
+        key("ca_path", PATH, none, "Directory of PEM CA certificates."),
         key(
             "client_cert",
             PATH,
             none,
-            "The certificate that is shown to servers that ask for one (PEM).",
+            "PEM client certificate for mutual TLS.",
         ),
-        key("client_key", PATH, none, "Its key (PEM)."),
+        key("client_key", PATH, none, "PEM private key of the client certificate."),
         key(
             "tls_server_name",
             TEXT,
             || "the address's host".into(),
-            "The name that the servers' certificates must have.",
+            "Name to verify in the servers' certificates.",
         ),
         key(
             "retry",
             Takes::Stanza,
             none,
-            "What happens when a call fails.",
+            "Retry settings for failed calls.",
         ),
     ],
     foreign: &[
         (
             "tls_skip_verify",
-            RefusedUnlessFalse("certificates are always verified: give the authority's as ca_cert"),
+            RefusedUnlessFalse("certificate verification cannot be disabled; set ca_cert to the CA \
+                 certificate instead"),
         ),
         (
             "namespace",
-            Ignored("there are no namespaces: everything is in the root"),
+            Ignored("namespaces are not supported; only the root namespace exists"),
         ),
-        ("tls_min_version", Ignored("TLS 1.2 and 1.3 are spoken")),
+        ("tls_min_version", Ignored("TLS 1.2 and 1.3 are always supported")),
     ],
 };
 
-/// `vault { retry { … } }`.
+/// Keys of `vault { retry { … } }`.
 pub const RETRY: Table = Table {
     stanza: "vault: retry",
-    about: "What happens when a call fails.",
+    about: "Retry settings for failed calls.",
     keys: &[key(
         "num_retries",
-        Takes::Text("whole number"),
+        Takes::Text("integer"),
         || "0".into(),
-        "Negative: a call is never tried again. All else: it is, at each server in turn, for as long as its time \
-         lasts, and never where it might be carried out twice.",
+        "A negative value disables retries. With any other value, a call is retried on each \
+         server in turn until its deadline, unless it could be executed twice.",
     )],
-    foreign: &[("backoff", Ignored("waits grow from 25 ms to 1 s"))],
+    foreign: &[("backoff", Ignored("the backoff is fixed, and grows from 25 ms to 1 s"))],
 };

@@ -1,6 +1,6 @@
-//! The configuration of the agent: HCL or JSON, with the stanzas that the users of Vault's agent know. Each
-//! stanza is read by the module that it is for; here they are put together. Opens no socket and no file
-//! but the configuration's own.
+//! The agent's configuration, in HCL or JSON, with the same stanzas as Vault Agent. Each stanza is
+//! parsed by the module that uses it, and assembled here. Loading reads only the configuration
+//! files and opens no socket.
 
 mod cluster;
 pub mod keys;
@@ -28,28 +28,28 @@ use crate::auth::config::AutoAuth;
 use crate::proxy::config::{ProxyConfig, TokenUse};
 use crate::template::config::TemplateConfig;
 
-/// Everything that an agent is told.
+/// The agent's complete configuration.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
     /// `log_level`, `log_format`.
     pub log: LogConfig,
-    /// `vault` or `tenure`: where the cluster is.
+    /// `vault` or `tenure`: how to reach the cluster.
     pub cluster: ClusterConfig,
-    /// `auto_auth`: how the agent logs in, and where the token goes.
+    /// `auto_auth`: the auth method and sinks.
     pub auto_auth: Option<AutoAuth>,
-    /// `listener`, `cache`, `api_proxy`: what is answered, and how.
+    /// `listener`, `cache`, `api_proxy`: the proxy's settings.
     pub proxy: ProxyConfig,
-    /// `template`, `template_config`, `env_template`, `exec`: what is made of secrets.
+    /// `template`, `template_config`, `env_template`, `exec`: how secrets are rendered.
     pub template: TemplateConfig,
-    /// `pid_file`: where the agent writes its process id.
+    /// `pid_file`: the file that receives the process ID.
     pub pid_file: Option<PathBuf>,
-    /// `exit_after_auth`: the agent ends once tokens and files are written.
+    /// `exit_after_auth`: exit once the sinks and templates are written.
     pub exit_after_auth: bool,
-    /// What was read and is worth a word.
+    /// Warnings from parsing.
     pub warnings: Vec<String>,
 }
 
-/// What the files have set so far.
+/// The settings merged from the files read so far.
 #[derive(Default)]
 struct Draft {
     log_level: Option<Set<LogLevel>>,
@@ -64,11 +64,11 @@ struct Draft {
 }
 
 impl AgentConfig {
-    /// Reads files and folders, all of which count. What the command line says goes before the
-    /// environment, and that before the files.
+    /// Loads and merges all configuration files and directories. Flags override the environment,
+    /// which overrides the files.
     ///
     /// # Errors
-    /// A file can't be read, or something in it is no good: the error names file and line.
+    /// A file is unreadable or invalid. The error names the file and line.
     pub fn load(options: &Options, env: &Environment) -> Result<Self, ConfigError> {
         let mut draft = Draft::default();
         for file in source::files_of(&options.config)? {
@@ -83,22 +83,22 @@ impl AgentConfig {
     }
 }
 
-/// A configuration without a file, in base64: pods have it so (`inject`).
+/// Reads a base64-encoded configuration from the environment, as injected pods use (`inject`).
 fn of_environment(env: &Environment) -> Result<(Arc<Path>, Document), ConfigError> {
     let decode = |text: &str| {
         let bytes = STANDARD.decode(text.trim()).ok();
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-        text.ok_or_else(|| "is no text in base64".to_owned())
+        text.ok_or_else(|| "is not base64-encoded UTF-8 text".to_owned())
     };
     let text = options::of_env(env, "CONFIG", decode)?;
     let text = text.ok_or(ConfigError::Missing {
         key: "-config",
-        problem: "names no file, and TENURE_CONFIG holds no configuration",
+        problem: "is required unless TENURE_CONFIG contains a configuration",
     })?;
     source::parse(Path::new("TENURE_CONFIG"), &text)
 }
 
-/// A later file goes before an earlier one.
+/// Overrides `slot` if a later file sets the value.
 fn take<T>(slot: &mut Option<T>, later: Option<T>) {
     if later.is_some() {
         *slot = later;
@@ -123,7 +123,7 @@ impl Draft {
         }
         if let Some(section) = top.block("auto_auth")? {
             if self.auto_auth.is_some() {
-                return Err(section.error("auto_auth", "another file has one, too"));
+                return Err(section.error("auto_auth", "is already defined in another file"));
             }
             self.auto_auth = Some(AutoAuth::read(section, &mut self.warnings)?);
         }
@@ -136,7 +136,7 @@ impl Draft {
         if self.auto_auth.is_none() && self.proxy.token != TokenUse::Never {
             return Err(ConfigError::Missing {
                 key: "auto_auth",
-                problem: "is needed: use_auto_auth_token is set, and there is no such token",
+                problem: "is required when use_auto_auth_token is set",
             });
         }
         self.warnings.extend(self.proxy.warnings());
@@ -144,7 +144,7 @@ impl Draft {
         if self.auto_auth.is_none() && !self.template.is_empty() {
             return Err(ConfigError::Missing {
                 key: "auto_auth",
-                problem: "is needed: templates are rendered with its token",
+                problem: "is required to render templates",
             });
         }
         let level = options::of_env(env, "LOG_LEVEL", LogLevel::parse)?;
@@ -157,7 +157,7 @@ impl Draft {
         if exit_after_auth && self.auto_auth.is_none() && self.template.is_empty() {
             return Err(ConfigError::Missing {
                 key: "exit_after_auth",
-                problem: "there is neither auto_auth nor a template: the agent would have nothing to do before it ends",
+                problem: "requires auto_auth or a template",
             });
         }
         let listeners = self.proxy.addresses();
@@ -168,8 +168,8 @@ impl Draft {
         if cluster.addresses.iter().any(is_own) {
             return Err(ConfigError::Missing {
                 key: "vault: address",
-                problem: "is where this agent itself listens: it would ask itself. Say where the servers are, or unset \
-                          TENURE_ADDR and VAULT_ADDR",
+                problem: "is one of this agent's own listeners, so the agent would call itself. \
+                     Set it to the servers' address, or unset TENURE_ADDR and VAULT_ADDR",
             });
         }
         Ok(AgentConfig {
@@ -179,7 +179,7 @@ impl Draft {
                     .or(level)
                     .or(self.log_level.map(|set| set.value))
                     .unwrap_or(LogLevel::Info),
-                // Its lines are those that the users of Vault's agent look for.
+                // Default to the log format of Vault Agent.
                 format: match format {
                     Some(LogFormat::Json) => LogFormat::Json,
                     _ => LogFormat::Agent,

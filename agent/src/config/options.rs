@@ -1,13 +1,13 @@
-//! What the command line and the environment say: it goes before the files.
+//! Command-line flags and environment variables, which override the configuration files.
 
 use std::path::PathBuf;
 
 use tenure_edge::config::{ConfigError, Environment, LogFormat, LogLevel, Origin};
 
-/// What the command line says.
+/// The agent's command-line flags.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// `-config`: files and folders.
+    /// `-config`: files and directories.
     pub config: Vec<PathBuf>,
     /// `-log-level`.
     pub log_level: Option<LogLevel>,
@@ -15,7 +15,7 @@ pub struct Options {
     pub log_format: Option<LogFormat>,
     /// `-exit-after-auth`.
     pub exit_after_auth: bool,
-    /// `-address`: the servers, with commas between.
+    /// `-address`: comma-separated server URLs.
     pub address: Option<String>,
     /// `-ca-cert`.
     pub ca_cert: Option<PathBuf>,
@@ -27,7 +27,7 @@ pub struct Options {
     pub tls_server_name: Option<String>,
 }
 
-/// What a variable says, if it is set.
+/// Parses an environment variable, if it is set.
 pub(super) fn of_env<T>(
     env: &Environment,
     name: &str,

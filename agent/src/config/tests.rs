@@ -4,7 +4,7 @@ use tenure_edge::config::{Environment, LogFormat, LogLevel};
 
 use super::{AgentConfig, Options};
 
-/// Loads a text as the one file of an agent.
+/// Loads `text` as the agent's only configuration file.
 pub(super) fn load(text: &str, env: &Environment) -> Result<AgentConfig, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("agent.hcl");
@@ -29,7 +29,7 @@ auto_auth {
 }
 "#;
 
-/// As the injector writes it, and as older files have it.
+/// Equivalent forms, as written by the injector and in older configuration files.
 const OTHERS: [&str; 3] = [
     r#"{"vault": {"address": "http://10.0.0.1:8200"},
         "auto_auth": {"method": {"type": "kubernetes", "mount_path": "auth/k8s/one", "config": {"role": "app"}},
@@ -97,10 +97,10 @@ fn errors_say_where_and_what() {
             "vault { tls_skip_verify = true }".to_owned(),
             "vault: tls_skip_verify: not supported",
         ),
-        ("auto_auth { }".to_owned(), "auto_auth: method: is needed"),
+        ("auto_auth { }".to_owned(), "auto_auth: method: is required"),
         (
             method("config = { role_id_file = \"x\" }"),
-            "role_id_file_path: is needed",
+            "role_id_file_path: is required",
         ),
         (
             method("config = {\n role_id_file_path = \"x\"\n secret = \"s\" }"),
@@ -112,15 +112,15 @@ fn errors_say_where_and_what() {
         ),
         (
             method("config = { role_id_file_path = \"x\" }\n wrap_ttl = 60"),
-            "it needs one sink",
+            "exactly one sink is required",
         ),
         (
             "listener \"tcp\" { address = \"127.0.0.1:8200\" tls_disable = true }".to_owned(),
-            "it would ask itself",
+            "the agent would call itself",
         ),
         (
             "exit_after_auth = true".to_owned(),
-            "there is neither auto_auth nor a template",
+            "requires auto_auth or a template",
         ),
         (
             "nonsense = 1".to_owned(),

@@ -1,5 +1,5 @@
-//! The token of a service account by which the agent logs in: the pod's own, one that the pod names, or one
-//! that the agent alone sees.
+//! Selects the service account token that the agent logs in with: a volume named by an annotation,
+//! the pod's own token, or a new one that only the agent mounts.
 
 use serde_json::{Value, json};
 
@@ -8,19 +8,19 @@ use super::pod::list;
 use super::table;
 use super::values::{Annotations, Refusal};
 
-/// Where a token is that no container of the pod has.
+/// Mount path for a token that none of the pod's containers mounts.
 const FOLDER: &str = "/var/run/secrets/vault.hashicorp.com/serviceaccount";
-/// The volume for it.
+/// Name of the volume created for such a token.
 const VOLUME: &str = "vault-agent-account";
-/// The kubelet replaces the token when four fifths of this are over.
+/// The token's TTL. The kubelet replaces it after 80% of this time.
 const TOKEN_SECONDS: u32 = 3_600;
 
-/// Where the token is.
+/// The location of a service account token.
 #[derive(Debug)]
 pub(super) struct AccountToken {
-    /// How the agent's containers see it.
+    /// The volume mount for the agent's containers.
     pub mount: Value,
-    /// A volume that has to be made for it.
+    /// A volume to add to the pod, if needed.
     pub volume: Option<Value>,
     folder: String,
     file: String,
@@ -36,13 +36,13 @@ impl AccountToken {
         }
     }
 
-    /// Its file.
+    /// Returns the token's file path.
     pub(super) fn path(&self) -> String {
         format!("{}/{}", self.folder, self.file)
     }
 }
 
-/// Finds the token. None: the login needs none, and the pod has none.
+/// Finds the token. Returns `None` if the pod has none and the auth method needs none.
 pub(super) fn find(
     pod: &Value,
     annotations: &Annotations<'_>,
@@ -59,12 +59,12 @@ pub(super) fn find(
             |problem: String| Err(annotations.refuse(&table::ACCOUNT_TOKEN_VOLUME, None, problem));
         let mut volumes = list(pod, "volumes").iter();
         let Some(volume) = volumes.find(|volume| volume["name"] == name) else {
-            return refuse(format!("there is no volume {name:?}"));
+            return refuse(format!("the pod has no volume {name:?}"));
         };
         let sources = volume["projected"]["sources"].as_array();
         let mut sources = sources.into_iter().flatten();
         let Some(file) = sources.find_map(|one| one["serviceAccountToken"]["path"].as_str()) else {
-            return refuse(format!("volume {name:?} has no token of a service account"));
+            return refuse(format!("volume {name:?} has no service account token"));
         };
         let mounted = mounts().find(|(volume, _)| *volume == name);
         let folder = mounted.map_or(FOLDER, |(_, folder)| folder);

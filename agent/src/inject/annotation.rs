@@ -1,73 +1,74 @@
-//! What an annotation is, and which values it takes.
+//! Annotation definitions and value validation.
 
 use tenure_edge::config::parse_duration;
 
 use super::table::ALL;
 
-/// What the names of annotations begin with. Vault's goes first: status is written by it.
+/// Accepted annotation prefixes. Vault's is first, and is used to write the status annotation.
 pub const PREFIXES: [&str; 3] = [
     "vault.hashicorp.com/",
     "openbao.openbao.org/",
     "tenure.dev/",
 ];
 
-/// One annotation, without its prefix.
+/// The definition of an annotation.
 #[derive(Clone, Copy, Debug)]
 pub struct Annotation {
-    /// Its name, or what it begins with.
+    /// Its name or name stem, without the prefix.
     pub name: &'static str,
-    /// What may follow on the name.
+    /// The suffix that the name accepts.
     pub form: Form,
-    /// What its value is.
+    /// The type of its value.
     pub takes: Takes,
-    /// What counts without it, as it would be written. For people alone where the value has a name.
+    /// Its default, as a literal value. Where it describes a value instead, it is only used in the
+    /// documentation.
     pub default: &'static str,
-    /// The flag and the variable that give another default for all pods.
+    /// The flag and environment variable that override the default for all pods.
     pub flag: Option<(&'static str, &'static str)>,
-    /// What it does.
+    /// Its description.
     pub about: &'static str,
-    /// Why it does nothing here, or would do harm.
+    /// Set if Tenure does not support it.
     pub foreign: Option<Foreign>,
 }
 
-/// An annotation of Vault's that Tenure has no use for.
+/// How Tenure handles an unsupported annotation of Vault's injector.
 #[derive(Clone, Copy, Debug)]
 pub enum Foreign {
-    /// It does nothing, for this reason.
+    /// It is ignored, for the given reason.
     Ignored(&'static str),
-    /// A pod that says something else than this is refused, for this reason.
+    /// The pod is rejected, for the given reason, unless it has the given value.
     RefusedUnless(&'static str, &'static str),
 }
 
-/// What may follow on the name of an annotation, behind a dash.
+/// The suffix that may follow an annotation's name, after a dash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// Nothing.
+    /// No suffix.
     One,
-    /// The name of a secret.
+    /// A secret's name.
     Each,
-    /// The name of a secret, or nothing: then it counts for all.
+    /// A secret's name, or no suffix to apply to all secrets.
     Either,
-    /// The name of a key.
+    /// A configuration key.
     Option,
 }
 
-/// What the value of an annotation is.
+/// The type of an annotation's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Takes {
     /// `true` or `false`.
     Flag,
-    /// Any text.
+    /// Any string.
     Text,
-    /// A whole number.
+    /// A non-negative integer.
     Count,
     /// `90`, `60s`, `20m`.
     Duration,
     /// `250m`, `64Mi`.
     Quantity,
-    /// `0.9`: above 0, 1 at most.
+    /// A fraction above 0 and up to 1, such as `0.9`.
     Share,
-    /// One of these.
+    /// One of these strings.
     OneOf(&'static [&'static str]),
 }
 
@@ -152,8 +153,8 @@ impl Annotation {
         }
     }
 
-    /// The annotation that a name means, and what follows on it. The longest counts:
-    /// `agent-inject-template-file-a` is no template with the name `file-a`.
+    /// Returns the annotation that matches `name`, and the suffix. The longest match wins, so
+    /// `agent-inject-template-file-a` is not a template named `file-a`.
     pub(super) fn find(name: &str) -> Option<(&'static Self, Option<&str>)> {
         let whole = |one: &&Self| one.name == name && matches!(one.form, Form::One | Form::Either);
         if let Some(one) = ALL.iter().find(whole) {
@@ -169,10 +170,10 @@ impl Annotation {
 }
 
 impl Takes {
-    /// Whether a value is one.
+    /// Validates a value.
     ///
     /// # Errors
-    /// It isn't: what would be.
+    /// The value is invalid. The message describes the expected form.
     pub fn check(self, value: &str) -> Result<(), String> {
         let is = |holds: bool, what: &str| match holds {
             true => Ok(()),
@@ -181,13 +182,13 @@ impl Takes {
         match self {
             Self::Text => Ok(()),
             Self::Flag => is(flag(value).is_some(), "true or false"),
-            Self::Count => is(value.parse::<u32>().is_ok(), "a whole number"),
+            Self::Count => is(value.parse::<u32>().is_ok(), "a non-negative integer"),
             Self::Duration => parse_duration(value).map(drop),
             Self::Quantity => is(is_quantity(value), "a quantity such as 250m or 64Mi"),
             Self::Share => {
                 let share = value.parse::<f64>();
                 let fits = share.is_ok_and(|share| share > 0.0 && share <= 1.0);
-                is(fits, "a part such as 0.9")
+                is(fits, "a fraction such as 0.9")
             }
             Self::OneOf(words) => is(
                 words.contains(&value),
@@ -197,7 +198,7 @@ impl Takes {
     }
 }
 
-/// As Go reads it, and so Vault.
+/// Parses a boolean as Go does, for compatibility with Vault's injector.
 pub(super) fn flag(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "1" | "t" | "true" => Some(true),
@@ -206,7 +207,7 @@ pub(super) fn flag(value: &str) -> Option<bool> {
     }
 }
 
-/// A number with the unit that Kubernetes has for it.
+/// Returns whether `value` is a Kubernetes resource quantity.
 fn is_quantity(value: &str) -> bool {
     let digits = value.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = value.strip_prefix(digits).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The configuration that an injected agent runs by: JSON with the names that Vault's agent has.
+//! Generates an injected agent's JSON configuration, with Vault Agent's key names.
 
 use serde_json::{Map, Value, json};
 
@@ -9,7 +9,8 @@ use super::secrets::{self, SecretFile};
 use super::table;
 use super::values::{Annotations, Refusal};
 
-/// Writes it for the init container, which ends when all files are there, or for the sidecar.
+/// Returns the configuration for the sidecar, or for the init container, which exits once all files
+/// are written.
 pub(super) fn write(
     annotations: &Annotations<'_>,
     files: &[SecretFile<'_>],
@@ -38,7 +39,7 @@ pub(super) fn write(
     if role == Role::Sidecar && (cache || quit) {
         let port = annotations.count(&table::CACHE_PORT);
         if !(1..=u32::from(u16::MAX)).contains(&port) {
-            return Err(annotations.refuse(&table::CACHE_PORT, None, format!("{port} is no port")));
+            return Err(annotations.refuse(&table::CACHE_PORT, None, format!("{port} is not a valid port")));
         }
         let address = format!("127.0.0.1:{port}");
         let mut listener = json!({ "type": "tcp", "address": address, "tls_disable": true });
@@ -54,10 +55,10 @@ pub(super) fn write(
     Ok(config)
 }
 
-/// The stanza `vault`.
+/// Returns the `vault` stanza.
 fn cluster(annotations: &Annotations<'_>) -> Result<Value, Refusal> {
     let address = annotations.some(&table::SERVICE).ok_or_else(|| {
-        let problem = "is needed: where is the cluster? (or -vault-address of the injector)";
+        let problem = "is required unless the injector sets -vault-address";
         annotations.refuse(&table::SERVICE, None, problem)
     })?;
     let mut cluster = Map::from_iter([("address".to_owned(), address.into())]);
@@ -77,10 +78,10 @@ const TLS: [(&str, &Annotation); 5] = [
     ("tls_server_name", &table::TLS_SERVER_NAME),
 ];
 
-/// The method that takes the token of a service account.
+/// The auth method that uses a service account token.
 pub(super) const BY_TOKEN: &str = "kubernetes";
 
-/// The stanza `method`.
+/// Returns the `method` stanza.
 fn method(annotations: &Annotations<'_>, token: Option<&AccountToken>) -> Result<Value, Refusal> {
     let mut config = Map::new();
     let kind = annotations.text(&table::AUTH_TYPE);
@@ -94,7 +95,7 @@ fn method(annotations: &Annotations<'_>, token: Option<&AccountToken>) -> Result
         config.insert("role".to_owned(), role.into());
     }
     if kind == BY_TOKEN && !config.contains_key("role") {
-        let problem = "is needed: what does the pod log in for?";
+        let problem = "is required for the kubernetes auth method";
         return Err(annotations.refuse(&table::ROLE, None, problem));
     }
     let mut method = json!({
@@ -116,7 +117,7 @@ fn method(annotations: &Annotations<'_>, token: Option<&AccountToken>) -> Result
     Ok(method)
 }
 
-/// The stanza `template_config`.
+/// Returns the `template_config` stanza.
 fn template_config(annotations: &Annotations<'_>) -> Value {
     let exit = annotations.flag(&table::EXIT_ON_RETRY_FAILURE);
     let mut config = json!({ "exit_on_retry_failure": exit });

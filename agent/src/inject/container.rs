@@ -1,4 +1,4 @@
-//! The containers of the agent: the init container and the sidecar, which differ by their configuration.
+//! Builds the agent's init container and sidecar, which differ in their configuration.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,13 +13,14 @@ use super::values::{Annotations, Refusal};
 use super::{config, table};
 use crate::limits::{CONTAINER_PATCH_DEPTH_MAX, CONTAINER_PATCH_STEPS_MAX};
 
-/// Volumes that an annotation names: their own names, and where the agent sees them.
+/// Annotations that add a volume, with the volume's name and mount path.
 const NAMED: [(&Annotation, &str, &str); 3] = [
     (&table::CONFIG_MAP, "vault-config", "/vault/configs"),
     (&table::EXTRA_SECRET, "extra-secrets", "/vault/custom"),
     (&table::TLS_SECRET, "vault-tls-secrets", "/vault/tls"),
 ];
-/// Variables by which a pod is known to AWS, and what its folder is named after.
+/// Environment variables of IAM roles for service accounts. `AWS_TOKEN_DIR` identifies the token's
+/// mount.
 const AWS: [&str; 4] = [
     "AWS_ROLE_ARN",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -28,7 +29,7 @@ const AWS: [&str; 4] = [
 ];
 const AWS_FOLDER: &str = "eks.amazonaws.com";
 
-/// The volumes that annotations name.
+/// Returns the volumes that annotations add.
 pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
     let named = NAMED.iter().filter_map(|(annotation, name, _)| {
         let source = annotations.some(annotation)?;
@@ -40,7 +41,7 @@ pub(super) fn volumes(annotations: &Annotations<'_>) -> Vec<Value> {
     named.collect()
 }
 
-/// One container.
+/// Builds one agent container.
 pub(super) fn agent(
     pod: &Value,
     annotations: &Annotations<'_>,
@@ -50,7 +51,8 @@ pub(super) fn agent(
     role: Role,
 ) -> Result<Value, Refusal> {
     let image = annotations.some(&table::IMAGE).ok_or_else(|| {
-        let problem = "is needed: which image runs `tenure`? (or -vault-image of the injector)";
+        let problem = "is required unless the injector sets -vault-image; it must be an image that \
+             runs `tenure`";
         annotations.refuse(&table::IMAGE, None, problem)
     })?;
     let mut mounts = vec![json!({ "name": role.home(), "mountPath": HOME })];
@@ -98,7 +100,7 @@ pub(super) fn agent(
     patched(container, annotations, role)
 }
 
-/// What the agent finds in its environment: `kubectl exec` finds it there, too.
+/// Returns the container's environment. It also configures the CLI under `kubectl exec`.
 fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
     let of_pod = [
         ("NAMESPACE", "metadata.namespace"),
@@ -131,7 +133,7 @@ fn environment(annotations: &Annotations<'_>) -> Vec<Value> {
     own.chain(told).chain(authority).collect()
 }
 
-/// What another container sees, but for its service account.
+/// Copies another container's volume mounts, except its service account token.
 fn copied(
     pod: &Value,
     annotations: &Annotations<'_>,
@@ -144,7 +146,7 @@ fn copied(
         .iter()
         .chain(list(pod, "initContainers"));
     let Some(other) = all.find(|one| one["name"] == name) else {
-        let problem = format!("there is no container {name:?}");
+        let problem = format!("the pod has no container {name:?}");
         return Err(annotations.refuse(&table::COPY_VOLUME_MOUNTS, None, problem));
     };
     for mount in other["volumeMounts"].as_array().into_iter().flatten() {
@@ -157,7 +159,7 @@ fn copied(
     Ok(())
 }
 
-/// How the pod is known to AWS (IAM roles for service accounts): the agent logs in by it.
+/// Copies the pod's settings for IAM roles for service accounts, which the AWS login uses.
 fn aws(pod: &Value, environment: &mut Vec<Value>, mounts: &mut Vec<Value>) {
     let each = |name: &'static str| {
         let containers = list(pod, "containers").iter();
@@ -198,7 +200,7 @@ fn resources(annotations: &Annotations<'_>) -> Value {
     })
 }
 
-/// What namespaces with the strictest rules ask of a container.
+/// Returns a security context that meets the "restricted" Pod Security Standard.
 fn security(pod: &Value, annotations: &Annotations<'_>) -> Result<Value, Refusal> {
     let mut user = u64::from(annotations.count(&table::RUN_AS_USER));
     if annotations.flag(&table::RUN_AS_SAME_USER) {
@@ -206,7 +208,7 @@ fn security(pod: &Value, annotations: &Annotations<'_>) -> Result<Value, Refusal
         let first = list(pod, "containers").first();
         let same = first.and_then(of).or_else(|| of(&pod["spec"]));
         user = same.filter(|user| *user != 0).ok_or_else(|| {
-            let problem = "the pod's first container has no runAsUser, or is root";
+            let problem = "requires the pod's first container to have a non-root runAsUser";
             annotations.refuse(&table::RUN_AS_SAME_USER, None, problem)
         })?;
     }
@@ -221,8 +223,8 @@ fn security(pod: &Value, annotations: &Annotations<'_>) -> Result<Value, Refusal
     }))
 }
 
-/// The container with what the pod changes of it. `copy` and `move` aren't taken, and places are bounded: by
-/// them a short text could make a container without end.
+/// Applies the pod's JSON patch to the container. `copy` and `move` are rejected and path depth is
+/// limited, because otherwise a short patch could produce a huge container.
 fn patched(
     mut container: Value,
     annotations: &Annotations<'_>,
@@ -237,15 +239,16 @@ fn patched(
     };
     let refuse = |problem: String| annotations.refuse(annotation, None, problem);
     let patch: Patch =
-        serde_json::from_str(text).map_err(|error| refuse(format!("is no JSON patch: {error}")))?;
+        serde_json::from_str(text).map_err(|error| refuse(format!("is not a valid JSON patch: {error}")))?;
     let is_bounded = |step: &PatchOperation| match step {
         PatchOperation::Copy(_) | PatchOperation::Move(_) => false,
         _ => step.path().count() <= CONTAINER_PATCH_DEPTH_MAX,
     };
     if patch.len() > CONTAINER_PATCH_STEPS_MAX || !patch.iter().all(is_bounded) {
         let problem = format!(
-            "takes {CONTAINER_PATCH_STEPS_MAX} steps at most, each one of add, replace, remove and test, \
-             at places up to {CONTAINER_PATCH_DEPTH_MAX} names deep"
+            "must have at most {CONTAINER_PATCH_STEPS_MAX} operations, each one of add, \
+             replace, remove or test, with paths of at most {CONTAINER_PATCH_DEPTH_MAX} \
+             segments"
         );
         return Err(refuse(problem));
     }

@@ -1,10 +1,11 @@
-//! The webhook by which pods get an agent: Kubernetes shows it each pod before it is made, and it answers
-//! with what to change. Pods say what they want by the annotations that Vault's users know.
+//! The mutating admission webhook that injects an agent into pods. Kubernetes sends it each new
+//! pod, and it responds with a JSON patch. Pods configure it with the annotations of Vault's
+//! injector.
 //!
-//! [`review`] is a function of the request and the defaults alone; `server` lets an API server call it.
+//! [`review`] is a pure function of the request and the defaults; `server` exposes it over HTTPS.
 //!
 //! ```text
-//!   AdmissionReview → values (what the pod says) → secrets, account → config, container → pod → patch
+//!   AdmissionReview → values (annotations) → secrets, account → config, container → pod → patch
 //! ```
 
 mod account;
@@ -30,12 +31,13 @@ use crate::limits::{WARNING_CHARS_MAX, WARNINGS_MAX};
 
 pub use server::{InjectorError, InjectorOptions, serve};
 
-/// The version of the question and the answer.
+/// The supported `AdmissionReview` version.
 const API_VERSION: &str = "admission.k8s.io/v1";
-/// Namespaces of the cluster itself. Without their pods nothing runs: an agent has no place there.
+/// Kubernetes system namespaces. The whole cluster depends on their pods, so they never get an
+/// agent.
 const SYSTEM: [&str; 2] = ["kube-system", "kube-public"];
 
-/// What the API server asks, as far as it matters here.
+/// The fields of an `AdmissionReview` that the webhook uses.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Review {
@@ -61,16 +63,16 @@ struct Kind {
     kind: String,
 }
 
-/// Answers an `AdmissionReview`. A pod that asks for something that can't be is refused in the answer.
+/// Handles an `AdmissionReview`. A pod with invalid annotations is denied in the response.
 ///
 /// # Errors
-/// The body is no such question.
+/// The body is not a supported `AdmissionReview`.
 pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
     let review: Review =
-        serde_json::from_slice(body).map_err(|error| format!("no AdmissionReview: {error}"))?;
+        serde_json::from_slice(body).map_err(|error| format!("invalid AdmissionReview: {error}"))?;
     if review.api_version != API_VERSION {
         let version = review.api_version;
-        return Err(format!("apiVersion is {version:?}, and not {API_VERSION}"));
+        return Err(format!("unsupported apiVersion {version:?}; expected {API_VERSION}"));
     }
     let request = review.request;
     let mut warnings = Vec::new();
@@ -78,12 +80,12 @@ pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
     match patch(&request, defaults, &mut warnings) {
         Ok(None) => {}
         Ok(Some(patch)) => {
-            tracing::info!(namespace = %request.namespace, pod = name(&request.object), "a pod gets an agent");
+            tracing::info!(namespace = %request.namespace, pod = name(&request.object), "injecting an agent into a pod");
             response["patchType"] = "JSONPatch".into();
             response["patch"] = STANDARD.encode(patch).into();
         }
         Err(refusal) => {
-            tracing::warn!(namespace = %request.namespace, pod = name(&request.object), %refusal, "a pod is refused");
+            tracing::warn!(namespace = %request.namespace, pod = name(&request.object), %refusal, "rejected a pod");
             response["allowed"] = false.into();
             response["status"] = json!({
                 "status": "Failure",
@@ -101,14 +103,14 @@ pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
     Ok(json!({ "apiVersion": API_VERSION, "kind": "AdmissionReview", "response": response }))
 }
 
-/// What has to change, as a JSON patch. None: the pod asks for no agent, or has one.
+/// Returns the JSON patch, or `None` if the pod does not request an agent or already has one.
 fn patch(
     request: &Request,
     defaults: &Defaults,
     warnings: &mut Vec<String>,
 ) -> Result<Option<String>, Refusal> {
     let is_pod = request.kind.group.is_empty() && request.kind.kind == "Pod";
-    // The containers of a pod that exists can't be changed any more.
+    // The containers of an existing pod are immutable.
     if !is_pod || request.operation != "CREATE" {
         return Ok(None);
     }
@@ -120,14 +122,14 @@ fn patch(
     }
     let annotations = Annotations::read(annotations, defaults, warnings)?;
     if SYSTEM.contains(&request.namespace.as_str()) {
-        let problem = format!("pods of {} get no agent", request.namespace);
+        let problem = format!("injection is not allowed in namespace {}", request.namespace);
         return Err(annotations.refuse(&table::INJECT, None, problem));
     }
     let changed = pod::inject(pod, &annotations, warnings)?;
     Ok(Some(json_patch::diff(pod, &changed).to_string()))
 }
 
-/// A pod of a controller has no name yet.
+/// Returns the pod's name, or its `generateName` if a controller created it and it has no name yet.
 fn name(pod: &Value) -> &str {
     let meta = &pod["metadata"];
     let name = meta["name"].as_str().filter(|name| !name.is_empty());

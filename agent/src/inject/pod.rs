@@ -1,5 +1,5 @@
-//! A pod with an agent: its volumes, who sees them, the init container and the sidecar. The pod that is
-//! given may be any JSON.
+//! Adds the agent's volumes, mounts, init container and sidecar to a pod. The input may be
+//! arbitrary JSON.
 
 use serde_json::{Value, json};
 
@@ -8,20 +8,20 @@ use super::secrets::{self, SecretFile};
 use super::values::{Annotations, Refusal};
 use super::{account, container, table};
 
-/// The agent's home: token and process id, in memory.
+/// The agent's in-memory home directory, which holds its token and PID file.
 pub(super) const HOME: &str = "/home/vault";
 
-/// What an agent is there for.
+/// The role of an agent container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     /// Writes all files once, before the pod's containers start.
     Init,
-    /// Stays, and keeps them fresh.
+    /// Keeps running and keeps the files up to date.
     Sidecar,
 }
 
 impl Role {
-    /// Name of the container.
+    /// Returns the container's name.
     pub(super) fn container(self) -> &'static str {
         match self {
             Self::Init => "vault-agent-init",
@@ -29,7 +29,7 @@ impl Role {
         }
     }
 
-    /// Name of the volume of its home.
+    /// Returns the name of its home volume.
     pub(super) fn home(self) -> &'static str {
         match self {
             Self::Init => "home-init",
@@ -38,12 +38,12 @@ impl Role {
     }
 }
 
-/// A list in the pod's `spec`; empty if it isn't there.
+/// Returns a list in the pod's `spec`, or an empty slice if it is missing.
 pub(super) fn list<'v>(pod: &'v Value, name: &str) -> &'v [Value] {
     pod["spec"][name].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Whether the parts that are changed here have the shape that Kubernetes gives them.
+/// Returns whether the fields that injection modifies have the expected types.
 fn is_pod(pod: &Value) -> bool {
     let is_list = |name: &str| match &pod["spec"][name] {
         Value::Null => true,
@@ -56,14 +56,14 @@ fn is_pod(pod: &Value) -> bool {
             .all(is_list)
 }
 
-/// Puts an agent into the pod.
+/// Returns a copy of the pod with the agent injected.
 pub(super) fn inject(
     pod: &Value,
     annotations: &Annotations<'_>,
     warnings: &mut Vec<String>,
 ) -> Result<Value, Refusal> {
     if !is_pod(pod) {
-        return Err(annotations.refuse(&table::INJECT, None, "what has it is no pod"));
+        return Err(annotations.refuse(&table::INJECT, None, "the object is not a valid pod"));
     }
     let files = secrets::read(annotations, warnings)?;
     let roles = roles(annotations)?;
@@ -83,7 +83,7 @@ pub(super) fn inject(
             .iter()
             .any(|one| one["name"] == volume["name"])
         {
-            let problem = format!("the pod has a volume {} already", volume["name"]);
+            let problem = format!("the pod already has a volume named {}", volume["name"]);
             return Err(annotations.refuse(&table::INJECT, None, problem));
         }
     }
@@ -138,7 +138,7 @@ fn in_memory(name: &str) -> Value {
     json!({ "name": name, "emptyDir": { "medium": "Memory" } })
 }
 
-/// Which agents the pod gets.
+/// Returns the agent containers to add.
 fn roles(annotations: &Annotations<'_>) -> Result<Vec<Role>, Refusal> {
     let only = annotations.flag(&table::PRE_POPULATE_ONLY);
     match (annotations.flag(&table::PRE_POPULATE), only) {
@@ -146,13 +146,13 @@ fn roles(annotations: &Annotations<'_>) -> Result<Vec<Role>, Refusal> {
         (true, false) => Ok(vec![Role::Init, Role::Sidecar]),
         (false, false) => Ok(vec![Role::Sidecar]),
         (false, true) => {
-            let problem = "leaves no agent, because agent-pre-populate is false";
+            let problem = "cannot be true when agent-pre-populate is false";
             Err(annotations.refuse(&table::PRE_POPULATE_ONLY, None, problem))
         }
     }
 }
 
-/// Where the files are: a volume for each folder.
+/// Returns one volume mount per secrets directory.
 fn secret_mounts(
     annotations: &Annotations<'_>,
     files: &[SecretFile<'_>],
@@ -174,7 +174,7 @@ fn secret_mounts(
     Ok(named.collect())
 }
 
-/// The names of the containers that see the files.
+/// Returns the names of the containers that mount the secrets.
 fn seeing(pod: &Value, annotations: &Annotations<'_>) -> Result<Vec<String>, Refusal> {
     let containers = list(pod, "containers").iter();
     let all: Vec<&str> = containers.filter_map(|one| one["name"].as_str()).collect();
@@ -186,13 +186,13 @@ fn seeing(pod: &Value, annotations: &Annotations<'_>) -> Result<Vec<String>, Ref
     match chosen.iter().find(|name| !all.contains(name)) {
         None => Ok(chosen.into_iter().map(str::to_owned).collect()),
         Some(unknown) => {
-            let problem = format!("there is no container {unknown:?}");
+            let problem = format!("the pod has no container {unknown:?}");
             Err(annotations.refuse(&table::INJECT_CONTAINERS, None, problem))
         }
     }
 }
 
-/// Lets a container of the pod see the files.
+/// Adds the secret mounts to a container.
 fn mount(one: &mut Value, mounts: &[Value], annotations: &Annotations<'_>) -> Result<(), Refusal> {
     let mut all = one["volumeMounts"].as_array().cloned().unwrap_or_default();
     for mount in mounts {
@@ -201,7 +201,7 @@ fn mount(one: &mut Value, mounts: &[Value], annotations: &Annotations<'_>) -> Re
             .any(|other| other["mountPath"] == mount["mountPath"])
         {
             let problem = format!(
-                "container {} has something else at {}",
+                "container {} already has a volume mounted at {}",
                 one["name"], mount["mountPath"]
             );
             return Err(annotations.refuse(&table::SECRET_VOLUME_PATH, None, problem));
@@ -219,7 +219,7 @@ fn share_processes(pod: &mut Value, annotations: &Annotations<'_>) -> Result<(),
     let share = annotations.flag(&table::SHARE_PROCESSES);
     let own = &mut pod["spec"]["shareProcessNamespace"];
     if share && *own == false {
-        let problem = "the pod itself says that its containers don't share";
+        let problem = "conflicts with shareProcessNamespace: false in the pod spec";
         return Err(annotations.refuse(&table::SHARE_PROCESSES, None, problem));
     }
     *own = share.into();

@@ -1,4 +1,4 @@
-//! The files that a pod asks for, and the templates that they are made of.
+//! The secret files that a pod requests, and their templates.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +7,21 @@ use serde_json::{Value, json};
 use super::table;
 use super::values::{Annotations, Refusal};
 
-/// Largest mode of a file.
+/// The highest valid file mode.
 const MODE_MAX: u32 = 0o777;
 
-/// One file.
+/// A file to render.
 #[derive(Debug)]
 pub(super) struct SecretFile<'a> {
-    /// What its annotations end with.
+    /// The suffix of its annotations.
     name: &'a str,
-    /// The folder that is mounted for it.
+    /// The mounted directory that contains it.
     pub folder: &'a str,
-    /// The whole path.
+    /// Its full path.
     path: String,
 }
 
-/// All files of a pod, each at a path of its own.
+/// Returns a pod's files, and rejects two that have the same path.
 pub(super) fn read<'a>(
     annotations: &'a Annotations<'a>,
     warnings: &mut Vec<String>,
@@ -36,7 +36,8 @@ pub(super) fn read<'a>(
     for (annotation, name) in annotations.of_secrets() {
         if !names.contains_key(name) {
             warnings.push(format!(
-                "annotation {annotation} does nothing: no agent-inject-secret-{name} says what to write"
+                "annotation {annotation} is ignored: there is no matching \
+                 agent-inject-secret-{name}"
             ));
         }
     }
@@ -44,7 +45,7 @@ pub(super) fn read<'a>(
     for (name, source) in names {
         let file = SecretFile::read(annotations, name)?;
         if let Some(other) = files.iter().find(|other| other.path == file.path) {
-            let problem = format!("writes {}, as that of {} does", file.path, other.name);
+            let problem = format!("writes to {}, which secret {} also uses", file.path, other.name);
             return Err(annotations.refuse(source, Some(name), problem));
         }
         files.push(file);
@@ -62,7 +63,7 @@ impl<'a> SecretFile<'a> {
         let file = annotations.own(&table::FILE, Some(name)).unwrap_or(&usual);
         let mut parts = file.split('/');
         if parts.any(|part| part == "..") {
-            let problem = format!("{file:?} leads out of {folder}");
+            let problem = format!("{file:?} escapes {folder}");
             return Err(annotations.refuse(&table::FILE, Some(name), problem));
         }
         if let Some(mode) = annotations.own(&table::PERMS, Some(name)) {
@@ -79,7 +80,7 @@ impl<'a> SecretFile<'a> {
         })
     }
 
-    /// The stanza `template` for it.
+    /// Returns the file's `template` stanza.
     pub(super) fn template(&self, annotations: &Annotations<'_>) -> Value {
         let own = |annotation| annotations.own(annotation, Some(self.name));
         let mut template = json!({ "destination": self.path, "create_dest_dirs": true });
@@ -115,7 +116,7 @@ impl<'a> SecretFile<'a> {
     }
 }
 
-/// The folder of a secret, or of those that say nothing.
+/// Returns the directory of the named secret, or the default directory.
 pub(super) fn folder<'a>(
     annotations: &'a Annotations<'a>,
     name: Option<&str>,
@@ -131,15 +132,15 @@ pub(super) fn folder<'a>(
     match is_good {
         true => Ok(trimmed),
         false => {
-            let problem = format!("{folder:?} is no folder such as /vault/secrets");
+            let problem = format!("{folder:?} is not a valid absolute directory, such as /vault/secrets");
             Err(annotations.refuse(annotation, name, problem))
         }
     }
 }
 
-/// What a secret without a template is written by.
+/// Returns the default template for a secret.
 fn usual(annotations: &Annotations<'_>, path: &str) -> String {
-    // What JSON escapes, a string of a template escapes as well.
+    // JSON string escapes are also valid in a template string.
     let path = Value::from(path);
     match annotations.text(&table::DEFAULT_TEMPLATE) {
         "json" => format!("{{{{ with secret {path} }}}}{{{{ .Data | toJSON }}}}\n{{{{ end }}}}"),

@@ -27,15 +27,15 @@ use super::values::Defaults;
 use crate::limits::{REVIEW_BYTES_MAX, REVIEW_MS_MAX};
 use crate::proxy::http_status;
 
-/// Where the API server sends pods, as Vault's users have configured it.
+/// The webhook's path, the same as in Vault's injector.
 const MUTATE: &str = "/mutate";
-/// Where the kubelet asks.
+/// The readiness probe's path.
 const READY: &str = "/health/ready";
 
-/// What the command line says.
+/// The injector's command-line flags.
 #[derive(Clone, Debug)]
 pub struct InjectorOptions {
-    /// `-listen`: `:8080` is every address of the machine.
+    /// `-listen`. A value such as `:8080` binds all interfaces.
     pub listen: String,
     /// `-tls-cert-file`.
     pub cert_file: PathBuf,
@@ -43,42 +43,42 @@ pub struct InjectorOptions {
     pub key_file: PathBuf,
     /// `-log-level`, `-log-format`.
     pub log: LogConfig,
-    /// What counts for pods that say nothing.
+    /// Defaults for annotations that a pod omits.
     pub defaults: Defaults,
 }
 
-/// Why the webhook didn't start.
+/// An error from starting the webhook.
 #[derive(Debug, thiserror::Error)]
 pub enum InjectorError {
-    /// `-listen` is no address.
+    /// `-listen` is not a valid address.
     #[error("-listen: {0}")]
     Address(String),
-    /// The listener.
+    /// The listener failed.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// The system.
+    /// An operating system error.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// The system's word.
+        /// The underlying error.
         source: std::io::Error,
     },
 }
 
-/// Answers API servers until SIGTERM or SIGINT.
+/// Serves the webhook until SIGTERM or SIGINT.
 ///
 /// # Errors
 /// See [`InjectorError`].
 pub fn serve(options: InjectorOptions) -> Result<(), InjectorError> {
     let io = |what| move |source| InjectorError::Io { what, source };
-    let runtime = tokio::runtime::Runtime::new().map_err(io("starting threads"))?;
+    let runtime = tokio::runtime::Runtime::new().map_err(io("failed to start the async runtime"))?;
     runtime.block_on(async {
         let metrics = Arc::new(Metrics::new());
-        let logs = install_logs(options.log, &metrics).map_err(io("starting the log"))?;
-        let mut signals = Signals::listen().map_err(io("listening to signals"))?;
+        let logs = install_logs(options.log, &metrics).map_err(io("failed to set up logging"))?;
+        let mut signals = Signals::listen().map_err(io("failed to install signal handlers"))?;
         let listener = bind(&options).await?;
-        tracing::info!(address = %listener.address(), "pods get their agents here");
+        tracing::info!(address = %listener.address(), "the injector is listening");
         let stop = CancellationToken::new();
         let served = serve_clients(
             listener,
@@ -87,9 +87,9 @@ pub fn serve(options: InjectorOptions) -> Result<(), InjectorError> {
             stop.clone(),
         );
         let served = tokio::spawn(served);
-        // It has no configuration to read again.
+        // There is no configuration to reload.
         while let Signal::Reload = signals.next().await {}
-        tracing::info!("the webhook stops");
+        tracing::info!("shutting down");
         stop.cancel();
         let _ = served.await;
         logs.flush();
@@ -134,7 +134,7 @@ fn pattern_of(path: &str) -> &'static str {
     known.find(|known| *known == path).unwrap_or_default()
 }
 
-/// What the listener refuses: the API server writes it to its log.
+/// Converts a listener error to a plain-text response, which the API server logs.
 fn refuse_http(refusal: &Status) -> Response<Body> {
     answer(http_status(refusal), refusal.message().to_owned())
 }

@@ -1,4 +1,4 @@
-//! The values of a pod's annotations, and those that count where it gives none. It never changes the pod.
+//! Reads and validates a pod's annotations, falling back to the injector's defaults.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use super::annotation::{Annotation, Foreign, Form, PREFIXES, flag};
 use super::table::ALL;
 
-/// Why a pod is refused: what is wrong with which annotation.
+/// An invalid annotation, which causes the pod to be rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("annotation {annotation}: {problem}")]
 pub struct Refusal {
@@ -15,15 +15,15 @@ pub struct Refusal {
     problem: String,
 }
 
-/// What counts for pods that say nothing: the flags of `tenure agent-inject`.
+/// Annotation defaults, set by the flags of `tenure agent-inject`.
 #[derive(Clone, Debug, Default)]
 pub struct Defaults(BTreeMap<&'static str, String>);
 
 impl Defaults {
-    /// Sets one. An empty value counts as none.
+    /// Sets a default. An empty value is ignored.
     ///
     /// # Errors
-    /// The annotation wouldn't take this value.
+    /// The value is invalid for this annotation.
     pub fn set(&mut self, annotation: &Annotation, value: &str) -> Result<(), String> {
         if !value.is_empty() {
             annotation.takes.check(value)?;
@@ -37,14 +37,14 @@ impl Defaults {
     }
 }
 
-/// What a pod says, each value being of its kind.
+/// A pod's validated annotations.
 #[derive(Debug)]
 pub struct Annotations<'a> {
     given: BTreeMap<(&'static str, Option<&'a str>), (&'a str, &'a str)>,
     defaults: &'a Defaults,
 }
 
-/// Whether the pod asks for an agent and has none yet.
+/// Returns whether the pod requests an agent and has none yet.
 pub(super) fn asks(annotations: &Map<String, Value>) -> Result<bool, Refusal> {
     let find = |name: &str| {
         let full = PREFIXES.iter().map(move |prefix| format!("{prefix}{name}"));
@@ -69,7 +69,7 @@ pub(super) fn asks(annotations: &Map<String, Value>) -> Result<bool, Refusal> {
 }
 
 impl<'a> Annotations<'a> {
-    /// Reads those of a pod. What does nothing is a warning.
+    /// Parses a pod's annotations. Unknown and ignored ones produce warnings.
     pub(super) fn read(
         annotations: &'a Map<String, Value>,
         defaults: &'a Defaults,
@@ -85,9 +85,9 @@ impl<'a> Annotations<'a> {
                 annotation: full.clone(),
                 problem,
             };
-            let value = value.as_str().ok_or_else(|| refusal("is no text".into()))?;
+            let value = value.as_str().ok_or_else(|| refusal("is not a string".into()))?;
             let Some((annotation, part)) = Annotation::find(name) else {
-                warnings.push(format!("annotation {full} is not known, and does nothing"));
+                warnings.push(format!("annotation {full} is unknown and is ignored"));
                 continue;
             };
             if value.is_empty() {
@@ -96,7 +96,7 @@ impl<'a> Annotations<'a> {
             match annotation.foreign {
                 None => {}
                 Some(Foreign::Ignored(why)) => {
-                    warnings.push(format!("annotation {full} does nothing: {why}"));
+                    warnings.push(format!("annotation {full} is ignored: {why}"));
                     continue;
                 }
                 Some(Foreign::RefusedUnless(good, _)) if value == good => continue,
@@ -105,57 +105,57 @@ impl<'a> Annotations<'a> {
             annotation.takes.check(value).map_err(refusal)?;
             let before = given.insert((annotation.name, part), (full.as_str(), value));
             if let Some((other, _)) = before.filter(|(_, other)| *other != value) {
-                return Err(refusal(format!("says something else than {other}")));
+                return Err(refusal(format!("conflicts with {other}")));
             }
         }
         Ok(Self { given, defaults })
     }
 
-    /// What the pod says, or else the flags do. None: the agent's own default counts.
+    /// Returns the pod's value, or else the injector's default. `None` means the built-in default.
     pub(super) fn chosen(&self, annotation: &Annotation) -> Option<&str> {
         let own = self.own(annotation, None);
         own.or_else(|| self.defaults.get(annotation))
     }
 
-    /// The value that counts; empty if there is none.
+    /// Returns the effective value, or an empty string if there is none.
     pub(super) fn text(&self, annotation: &Annotation) -> &str {
         self.chosen(annotation).unwrap_or(annotation.default)
     }
 
-    /// The same where an empty one means nothing.
+    /// Returns the effective value unless it is empty.
     pub(super) fn some(&self, annotation: &Annotation) -> Option<&str> {
         Some(self.text(annotation)).filter(|text| !text.is_empty())
     }
 
-    /// Whether it is true.
+    /// Returns the effective value as a boolean.
     pub(super) fn flag(&self, annotation: &Annotation) -> bool {
         flag(self.text(annotation)) == Some(true)
     }
 
-    /// Its number.
+    /// Returns the effective value as an integer.
     pub(super) fn count(&self, annotation: &Annotation) -> u32 {
         self.text(annotation).parse().unwrap_or_default()
     }
 
-    /// What the pod itself says of this secret, or without a name.
+    /// Returns the value that the pod itself sets, with the suffix `name` or with none.
     pub(super) fn own(&self, annotation: &Annotation, name: Option<&str>) -> Option<&'a str> {
         self.given
             .get(&(annotation.name, name))
             .map(|(_, value)| *value)
     }
 
-    /// The same, or else what counts for all.
+    /// Returns the value for one secret, falling back to the effective value for all secrets.
     pub(super) fn of(&self, annotation: &Annotation, name: &str) -> &str {
         let own = self.own(annotation, Some(name));
         own.unwrap_or_else(|| self.text(annotation))
     }
 
-    /// Whether it is true for this secret.
+    /// Returns the value for one secret as a boolean.
     pub(super) fn flag_of(&self, annotation: &Annotation, name: &str) -> bool {
         flag(self.of(annotation, name)) == Some(true)
     }
 
-    /// All names behind an annotation, with their values.
+    /// Returns each suffix of an annotation, with its value.
     pub(super) fn named(
         &self,
         annotation: &Annotation,
@@ -167,7 +167,7 @@ impl<'a> Annotations<'a> {
             .filter_map(|((_, part), (_, value))| Some(((*part)?, *value)))
     }
 
-    /// Annotations that speak of secrets, as they are written, with their names of secrets.
+    /// Returns the full name and the secret's name of each per-secret annotation.
     pub(super) fn of_secrets(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let is_one = |name: &str| {
             let mut all = ALL.iter().filter(|one| one.name == name);
@@ -179,7 +179,7 @@ impl<'a> Annotations<'a> {
             .filter_map(|((_, part), (full, _))| Some((*full, (*part)?)))
     }
 
-    /// A refusal that names the annotation as the pod writes it.
+    /// Returns an error that names the annotation as the pod spells it.
     pub(super) fn refuse(
         &self,
         annotation: &Annotation,

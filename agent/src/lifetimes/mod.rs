@@ -1,8 +1,9 @@
-//! Keeps tokens and leases alive over one stream, and tells when one has ended, wherever that was done:
-//! by its time, by a call through anybody, by the end of what it depends on. Two parts do that: the
-//! client's [`Renewer`] renews, and watches hear of ends.
+//! Renews tokens and leases over one stream, and reports when one expires or is revoked, directly
+//! or through its parent. The client's [`Renewer`] does the renewing, and watch streams report
+//! revocations.
 //!
-//! A lease is renewed once after its token is watched, so that no end can fall between.
+//! Each lease is renewed once after its token's watch has started, so that no revocation falls into
+//! the gap.
 
 mod roster;
 mod watches;
@@ -24,7 +25,7 @@ use crate::{
     session::{Clients, Sessions},
 };
 
-/// Keeps what it is given alive as long as it isn't dropped. Clones are the same one.
+/// A shared handle that renews tokens and leases until its last clone is dropped.
 #[derive(Clone)]
 pub struct Lifetimes(Arc<Inner>);
 
@@ -33,15 +34,15 @@ struct Inner {
     _tasks: JoinSet<()>,
 }
 
-/// What the tasks share.
+/// State shared with the watch tasks.
 struct Parts {
     renewer: Renewer,
     roster: Roster,
 }
 
 impl Lifetimes {
-    /// Begins with nothing to keep. Streams are opened by the token of the session, or, while there is none,
-    /// by one of those that are kept, over the newest of `clients`. Must be called within a tokio runtime.
+    /// Creates an empty set. Streams use the newest of `clients` with the session's token or,
+    /// without a session, one of the tracked tokens. Must be called inside a Tokio runtime.
     pub fn new(clients: Clients, sessions: Sessions) -> Self {
         let client = clients.borrow().without_token();
         let parts = Arc::new(Parts {
@@ -56,12 +57,12 @@ impl Lifetimes {
         }))
     }
 
-    /// Keeps a token alive, by its accessor; a batch token, which has none, by any name of its own. One that
-    /// is kept already stays as it is. One that somebody else renews is given without an end, as not
-    /// renewable: then its end alone is heard of.
+    /// Starts renewing a token. A batch token has no accessor, so pass any unique name. Does
+    /// nothing if the token is already tracked. To only watch a token that is renewed elsewhere,
+    /// pass non-renewable terms without a TTL.
     ///
     /// # Errors
-    /// There is no room for more.
+    /// Too many tokens and leases are tracked.
     pub fn keep_token(
         &self,
         token: &Secret,
@@ -77,10 +78,10 @@ impl Lifetimes {
         Ok(())
     }
 
-    /// Keeps a lease alive that belongs to the token of this accessor, which is kept.
+    /// Starts renewing a lease that belongs to the tracked token with this accessor.
     ///
     /// # Errors
-    /// There is no room for more, or the token isn't kept (any more).
+    /// Too many tokens and leases are tracked, or the token is not tracked.
     pub fn keep_lease(
         &self,
         accessor: &str,
@@ -91,32 +92,32 @@ impl Lifetimes {
         let was_watched = roster.is_watched(accessor);
         let wait = match was_watched {
             true => Duration::ZERO,
-            // It is renewed as soon as its token is.
+            // The lease is renewed earlier, as soon as its token is watched.
             false => Duration::from_millis(LIFETIMES_WATCH_WAIT_MS),
         };
         renewer.keep_lease_of(accessor, lease_id, given, Instant::now() + wait)?;
         if !was_watched && roster.is_watched(accessor) {
-            // The watch has begun in between, and knew nothing of this lease.
+            // The watch started concurrently and missed this lease.
             renewer.renew_leases_of(accessor);
         }
         Ok(())
     }
 
-    /// Keeps a token no longer, nor its leases: they end by their time.
+    /// Stops renewing a token and its leases, which then expire normally.
     pub fn forget_token(&self, accessor: &str) {
         let Parts { renewer, roster } = &*self.0.parts;
         roster.remove(accessor);
         renewer.forget(&Renewable::NamedToken(accessor.to_owned()));
     }
 
-    /// Keeps a lease no longer: it ends by its time.
+    /// Stops renewing a lease, which then expires normally.
     pub fn forget_lease(&self, lease_id: &str) {
         let lease = Renewable::Lease(lease_id.to_owned());
         self.0.parts.renewer.forget(&lease);
     }
 
-    /// What happened next. With a token each of its leases is told as ended. Of each token and lease only the
-    /// latest change waits to be read. Dropping the future loses nothing.
+    /// Returns the next event. When a token becomes invalid, each of its leases gets an event too.
+    /// Only the latest event per token or lease is buffered. Cancel safe.
     pub async fn next(&self) -> (Renewable, RenewalEvent) {
         let news = self.0.parts.renewer.next().await;
         if let (Renewable::NamedToken(accessor), RenewalEvent::Gone { .. }) = &news {

@@ -1,5 +1,5 @@
-//! Which watch names which token. A watch names as many as the cluster lets it; the next ones go to the
-//! first that has room.
+//! Assigns tokens to watches. Each watch covers up to the server's limit, and a new token goes to
+//! the first watch that has capacity.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,7 @@ use crate::limits::WATCH_TOKENS_MAX;
 #[derive(Default)]
 pub(super) struct Roster {
     state: Mutex<State>,
-    /// Counts the changes.
+    /// Incremented whenever a token is added.
     changes: watch::Sender<u64>,
 }
 
@@ -24,18 +24,18 @@ struct State {
     watches: Vec<Share>,
 }
 
-/// What one watch is to name.
+/// The tokens assigned to one watch.
 #[derive(Default)]
 struct Share {
     accessors: BTreeSet<String>,
-    /// How many were ever added.
+    /// Number of tokens ever added, used to detect additions.
     added: u64,
 }
 
 struct Named {
     token: Secret,
     watch: usize,
-    /// Whether its ends are heard of.
+    /// Whether a running watch covers it.
     is_watched: bool,
 }
 
@@ -64,7 +64,7 @@ impl Roster {
         self.changes.send_modify(|changes| *changes += 1);
     }
 
-    /// No watch has to begin anew for one that it names too many.
+    /// Removes a token. Its watch need not restart, because watching an extra token is harmless.
     pub(super) fn remove(&self, accessor: &str) {
         let mut state = self.state();
         if let Some(named) = state.tokens.remove(accessor)
@@ -84,7 +84,7 @@ impl Roster {
         named.is_some_and(|named| named.is_watched)
     }
 
-    /// Notes that these are watched from now on, or no longer. Gives those that weren't before.
+    /// Sets whether these tokens are watched, and returns those whose status changed.
     pub(super) fn mark<'a>(
         &self,
         accessors: impl Iterator<Item = &'a str>,
@@ -102,12 +102,12 @@ impl Roster {
         changed
     }
 
-    /// How many watches there are to be.
+    /// Returns the number of watches needed.
     pub(super) fn watches(&self) -> usize {
         self.state().watches.len()
     }
 
-    /// What a watch is to name, and how many were ever added to that.
+    /// Returns a watch's tokens, and the number ever added to it.
     pub(super) fn of_watch(&self, watch: usize) -> (Vec<(String, Secret)>, u64) {
         let state = self.state();
         let Some(share) = state.watches.get(watch) else {
@@ -120,7 +120,7 @@ impl Roster {
         )
     }
 
-    /// Whether a watch is to name others since so many were added.
+    /// Returns whether tokens were added to a watch since its count was `added`.
     pub(super) fn has_others(&self, watch: usize, added: u64) -> bool {
         let state = self.state();
         let share = state.watches.get(watch);

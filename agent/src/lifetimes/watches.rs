@@ -1,5 +1,5 @@
-//! Hears of ends. Each watch names a share of the tokens; when there are others to name it begins anew
-//! behind what it was shown, so that nothing is missed.
+//! Watches for expirations and revocations. Each watch covers a group of tokens. To add tokens, it
+//! restarts from the last revision it received, so that no event is missed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use crate::{
     session::{Clients, Sessions},
 };
 
-/// Follows the login in force, and begins a watch wherever there are tokens for another one.
+/// Tracks the current session, and starts a watch for each group of tokens.
 pub(super) async fn run(parts: Arc<Parts>, mut clients: Clients, mut sessions: Sessions) {
     let openers = watch::Sender::new(clients.borrow().without_token());
     let mut changes = parts.roster.changes();
@@ -57,21 +57,21 @@ pub(super) async fn run(parts: Arc<Parts>, mut clients: Clients, mut sessions: S
 struct OneWatch {
     parts: Arc<Parts>,
     index: usize,
-    /// By whose token it is opened.
+    /// The client, and so the token, that opens the stream.
     openers: watch::Receiver<Client>,
-    /// What it names, by position.
+    /// The watched accessors, in request order.
     named: Vec<String>,
-    /// How many were ever added to that.
+    /// The group's count of additions when the watch started.
     added: u64,
-    /// Up to here all was shown of those that are marked as watched.
+    /// All events up to this revision were received for the tokens marked as watched.
     revision: Option<u64>,
 }
 
-/// Why a watch is to begin anew.
+/// The reason that a watch restarts.
 enum Again {
-    /// There are others to name.
+    /// The tokens or the client changed.
     Others,
-    /// It was refused, or something was missed.
+    /// The watch failed, or events were compacted.
     Failed(Error),
 }
 
@@ -95,17 +95,18 @@ impl OneWatch {
                 Again::Failed(error) => {
                     let is_compacted = error.is_compacted();
                     if is_compacted || !error.is_transient() {
-                        // Ends may have been missed: all is renewed once it is watched again.
+                        // Events may have been missed. Unmark the tokens, so that their leases are
+                        // renewed once the watch resumes.
                         self.revision = None;
                         let named = self.named.iter().map(String::as_str);
                         self.parts.roster.mark(named, false);
                     }
                     if is_compacted {
                         tracing::warn!(
-                            "ends of leases may have been missed: all are looked up again"
+                            "lease events may have been missed; rechecking all leases"
                         );
                     } else {
-                        tracing::warn!(%error, "tokens and leases can't be watched: trying again");
+                        tracing::warn!(%error, "failed to watch tokens and leases; retrying");
                         sleep(Duration::from_millis(LIFETIMES_WATCH_RETRY_MS)).await;
                     }
                 }
@@ -113,7 +114,7 @@ impl OneWatch {
         }
     }
 
-    /// Watches until there are others to name, or it can't go on.
+    /// Runs one watch stream until it must restart.
     async fn watch(
         &mut self,
         tokens: Vec<Secret>,
@@ -130,7 +131,7 @@ impl OneWatch {
         };
         self.openers.borrow_and_update();
         let mut opener = self.openers.borrow().clone();
-        // Where the login is none, or no longer, any of the tokens opens it as well.
+        // Without a valid session, open the stream with any of the watched tokens.
         let mut others = tokens.into_iter();
         let (mut watch, message) = loop {
             let mut watch = opener.watch(request.clone());
@@ -170,7 +171,7 @@ impl OneWatch {
                     Err(error) if error.is_transient() => {
                         sleep(Duration::from_millis(LIFETIMES_WATCH_PACE_MS)).await;
                     }
-                    // Its own token has ended: another one opens it.
+                    // The token that opened the stream is invalid. Reopen it with another.
                     Err(error) if error.reason() == Some(INVALID_TOKEN) => return Again::Others,
                     Err(error) => return Again::Failed(error),
                 },
@@ -181,7 +182,7 @@ impl OneWatch {
         }
     }
 
-    /// No node takes any of them.
+    /// Reports all tokens as invalid, after the cluster has rejected each of them.
     fn all_ended(&self) -> Again {
         for accessor in &self.named {
             self.end(Renewable::NamedToken(accessor.clone()), INVALID_TOKEN);
@@ -200,8 +201,8 @@ impl OneWatch {
                 Some(accessor) => tracing::warn!(
                     accessor,
                     reason = token.reason,
-                    "the policies of a token don't let it watch its leases: that one is revoked is found \
-                     out when it is to be renewed"
+                    "the token's policies do not allow watching its leases; revocations \
+                     will be detected only at the next renewal"
                 ),
                 None => {}
             }

@@ -1,5 +1,5 @@
-//! `/agent/v1/…`: what the agent itself answers. It asks for no token, as Vault's agent: who reaches the listener
-//! can use what is kept, and may have it forgotten.
+//! The agent's own `/agent/v1/…` API. As in Vault Agent, it requires no token: anyone who can reach
+//! the listener can use and clear the cache.
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, StatusCode, header::CONTENT_TYPE};
@@ -12,12 +12,12 @@ use tracing::debug;
 use super::refusal::json;
 use crate::cache::{self, Cache, Clear};
 
-/// Its paths, for the metrics.
+/// Its route patterns, used as metric labels.
 pub const PATTERNS: [&str; 3] = [METRICS, "/agent/v1/cache-clear", "/agent/v1/quit"];
-/// Where the metrics are.
+/// The metrics endpoint's path.
 pub const METRICS: &str = "/agent/v1/metrics";
 
-/// What a request wants to be forgotten.
+/// The body of a cache-clear request.
 #[derive(Deserialize)]
 struct Wish {
     #[serde(default, rename = "type")]
@@ -28,7 +28,7 @@ struct Wish {
     namespace: String,
 }
 
-/// Answers a request. `quit` is there where it may end the agent.
+/// Handles a request. `quit` is set if the listener enables the quit endpoint.
 pub fn answer(
     request: &Request<Bytes>,
     cache: &Cache,
@@ -53,7 +53,7 @@ pub fn answer(
         (METRICS | "/agent/v1/cache-clear", _) | ("/agent/v1/quit", Some(_)) => {
             json(StatusCode::METHOD_NOT_ALLOWED, "unsupported operation")
         }
-        _ => json(StatusCode::NOT_FOUND, "the agent has no such path"),
+        _ => json(StatusCode::NOT_FOUND, "unsupported agent API path"),
     }
 }
 
@@ -66,7 +66,7 @@ fn done() -> Relayed {
 
 fn wish(body: &[u8]) -> Result<Clear, String> {
     let wish: Wish = serde_json::from_slice(body)
-        .map_err(|_| "the body must be a JSON object of strings: type, value".to_owned())?;
+        .map_err(|_| "the body must be a JSON object with the string fields type and value".to_owned())?;
     let kind = wish.kind.as_str();
     let is_secret = matches!(kind, "token" | "token_accessor");
     let value = if is_secret { "…" } else { &wish.value };
@@ -76,7 +76,7 @@ fn wish(body: &[u8]) -> Result<Clear, String> {
         "received cache-clear request: type={kind} namespace={namespace} value={value}"
     );
     let needed = || match wish.value.is_empty() {
-        true => Err(format!("value: is needed with the type {kind}")),
+        true => Err(format!("value is required for type {kind}")),
         false => Ok(wish.value.clone()),
     };
     Ok(match kind {
@@ -87,24 +87,24 @@ fn wish(body: &[u8]) -> Result<Clear, String> {
         "token_accessor" => Clear::Accessor(needed()?),
         "" => {
             return Err(
-                "type: is needed: request_path, lease, token, token_accessor or all".into(),
+                "type is required: request_path, lease, token, token_accessor or all".into(),
             );
         }
         _ => {
             let types = "request_path, lease, token, token_accessor or all";
-            return Err(format!("type: is none of {types}"));
+            return Err(format!("type must be one of {types}"));
         }
     })
 }
 
-/// The metrics: as JSON, as Vault's agent gives them, or as text for Prometheus.
+/// Returns the metrics as JSON, like Vault Agent, or in the Prometheus text format.
 fn counted(request: &Request<Bytes>, metrics: &Metrics) -> Relayed {
     let query = request.uri().query().unwrap_or_default();
     let format = query
         .split('&')
         .find_map(|pair| pair.strip_prefix("format="));
     let Ok(text) = metrics.encode() else {
-        let message = "the metrics can't be written";
+        let message = "failed to encode the metrics";
         return json(StatusCode::INTERNAL_SERVER_ERROR, message);
     };
     let accepted = request.headers().get("accept");
@@ -118,7 +118,7 @@ fn counted(request: &Request<Bytes>, metrics: &Metrics) -> Relayed {
             answer.body = summary(&text).to_string().into();
             return answer;
         }
-        Some(_) => return json(StatusCode::BAD_REQUEST, "format: json or prometheus"),
+        Some(_) => return json(StatusCode::BAD_REQUEST, "format must be json or prometheus"),
     }
     let kind = HeaderValue::from_static(OPEN_METRICS);
     answer.headers.insert(CONTENT_TYPE, kind);

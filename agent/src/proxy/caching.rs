@@ -1,5 +1,5 @@
-//! What an exchange means to the cache: under which key its answer is found, whether it is kept, and whether it has
-//! ended something. Nothing here calls the cluster.
+//! The proxy's caching decisions: a request's cache key, whether its response is cached, and
+//! whether a revocation took effect. Nothing here calls the cluster.
 
 use ::http::HeaderValue;
 use tenure_client::{APPLIED_HEADER, Relayed, Secret};
@@ -12,8 +12,8 @@ use super::{Caller, Exchange, Proxy, WRAP_TTL, grpc, http};
 use crate::cache::{self, Asked, Key, Outcome};
 
 impl Proxy {
-    /// What stands for a request whose answer may be kept: made with the token of auto-auth, with one that came
-    /// through here, or a login.
+    /// Returns the request and path keys of a cacheable request. It must be a login, or use the
+    /// auto-auth token or a token issued through this agent.
     pub(super) fn keys_of(&self, exchange: &Exchange) -> Option<(Key, Key)> {
         let body = exchange.plan.kept_by.as_ref()?;
         let headers = exchange.request.headers();
@@ -21,14 +21,14 @@ impl Proxy {
             return None;
         }
         let token = match &exchange.caller {
-            // Whoever proves to be somebody gets a token of his own, whatever the agent's is now.
+            // A login's result does not depend on the agent's current token.
             Caller::Agent(_) | Caller::Nobody if exchange.plan.is_login => "",
             Caller::Agent(session) => session.token.expose(),
             Caller::Own(token) if self.is_known(token) => token.expose(),
             Caller::Own(_) | Caller::Nobody => return None,
         };
         let header = |name: &str| headers.get(name).map_or(&b""[..], HeaderValue::as_bytes);
-        // What a form says, JSON of the same bytes doesn't.
+        // The same bytes mean different things as a form and as JSON.
         let kind = match body.is_empty() {
             true => b"",
             false => header("content-type"),
@@ -50,7 +50,8 @@ impl Proxy {
             kind,
             body,
         ]);
-        // Over gRPC the path stands in the message. What a login gives depends on who it is that logs in.
+        // Use the full key for gRPC, whose path is in the message, and for auth paths, whose result
+        // depends on the credentials.
         let path = match exchange.protocol {
             Protocol::Http if !uri.path().starts_with("/v1/auth/") => {
                 cache.key_of(&[method, uri.path().as_bytes()])
@@ -60,14 +61,14 @@ impl Proxy {
         Some((key, path))
     }
 
-    /// Whether a token is that of auto-auth, or came through here.
+    /// Returns whether a token is the auto-auth token or was issued through this agent.
     fn is_known(&self, token: &Secret) -> bool {
         let session = self.0.sessions.borrow().clone();
         session.is_some_and(|session| self.0.cache.is_same(&session.token, token))
             || self.0.cache.knows(token)
     }
 
-    /// The name under which a token that is known is kept alive.
+    /// Returns the accessor under which a known token is tracked.
     fn accessor_of(&self, token: &Secret) -> Option<String> {
         let session = self.0.sessions.borrow().clone();
         let cache = &self.0.cache;
@@ -77,7 +78,7 @@ impl Proxy {
         }
     }
 
-    /// Keeps an answer that holds something that lives on.
+    /// Caches a response if it contains a lease or token.
     pub(super) fn keep(&self, exchange: &Exchange, answer: &Relayed) -> Outcome {
         let Some((key, _)) = exchange.keys else {
             return Outcome::Plain;
@@ -95,7 +96,8 @@ impl Proxy {
             return Outcome::Plain;
         };
         let accessor = match &exchange.caller {
-            // There may be another login meanwhile: what this one got is its own all the same.
+            // The agent may have logged in again since. The lease belongs to the session that
+            // requested it.
             Caller::Agent(session) => Some(self.0.cache.keep_session(session)),
             Caller::Own(token) => self.accessor_of(token),
             Caller::Nobody => None,
@@ -134,8 +136,8 @@ fn is_success(protocol: Protocol, answer: &Relayed) -> bool {
     }
 }
 
-/// Whether an answer says that its call was carried out, or may have been. What a refused revocation names is still in
-/// use, and has to be renewed.
+/// Returns whether a call was, or may have been, applied. The target of a rejected revocation is
+/// still in use and must still be renewed.
 pub(super) fn may_be_done(protocol: Protocol, answer: &Relayed) -> bool {
     is_success(protocol, answer)
         || match protocol {

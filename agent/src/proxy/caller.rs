@@ -1,4 +1,4 @@
-//! With which token a request is made: its own, that of auto-auth, or none.
+//! The token that a proxied request uses: its own, the auto-auth token, or none.
 
 use std::sync::Arc;
 
@@ -7,22 +7,22 @@ use tenure_client::Secret;
 
 use crate::session::Session;
 
-/// The header of tokens that goes before `Authorization`.
+/// The token header, which takes precedence over `Authorization`.
 const TOKEN: &str = "x-vault-token";
 
-/// Whose token a request is made with.
+/// The source of a request's token.
 #[derive(Clone, Debug)]
 pub enum Caller {
-    /// Its own.
+    /// The request's own token.
     Own(Secret),
-    /// That of auto-auth, by the login that was in force.
+    /// The auto-auth token of the session at the time of the request.
     Agent(Arc<Session>),
-    /// It has none, and gets none.
+    /// No token.
     Nobody,
 }
 
 impl Caller {
-    /// The token.
+    /// Returns the token.
     pub fn token(&self) -> Option<&Secret> {
         match self {
             Self::Own(token) => Some(token),
@@ -31,25 +31,25 @@ impl Caller {
         }
     }
 
-    /// Whether a text holds the token of auto-auth, with which this was asked for.
+    /// Returns whether the request used the auto-auth token and `text` contains it.
     pub fn agents_token_is_in(&self, text: &[u8]) -> bool {
         matches!(self, Self::Agent(session) if is_in(text, &session.token))
     }
 
-    /// Whether it is that of auto-auth.
+    /// Returns whether the request uses the auto-auth token.
     pub fn is_agent(&self) -> bool {
         matches!(self, Self::Agent(_))
     }
 }
 
 fn is_in(text: &[u8], token: &Secret) -> bool {
-    // As the cluster reads it from its header.
+    // Trim it, as the cluster does when it reads the header.
     let token = token.expose().trim().as_bytes();
     let mut places = text.windows(token.len().max(1));
     places.any(|place| place == token)
 }
 
-/// The token that a request shows, as the cluster reads it.
+/// Extracts a request's token the way the cluster does.
 pub fn own_token(headers: &HeaderMap) -> Option<Secret> {
     let text = |name: &str| headers.get(name).map(HeaderValue::as_bytes);
     if let Some(token) = text(TOKEN).filter(|token| !token.is_empty()) {
@@ -61,18 +61,18 @@ pub fn own_token(headers: &HeaderMap) -> Option<Secret> {
     is_bearer.then(|| secret(token))
 }
 
-/// What is no text is no token of anybody's, and refused by the cluster.
+/// Converts header bytes to a token. Invalid UTF-8 yields a token that the cluster rejects.
 fn secret(token: &[u8]) -> Secret {
     Secret::new(String::from_utf8_lossy(token).trim())
 }
 
-/// Shows no token.
+/// Removes the token headers.
 pub fn hide(headers: &mut HeaderMap) {
     headers.remove(TOKEN);
     headers.remove(AUTHORIZATION);
 }
 
-/// Shows this token instead of what the headers show. One that can't be sent isn't.
+/// Replaces the request's token. If `token` is not a valid header value, no token is sent.
 pub fn show(headers: &mut HeaderMap, token: &Secret) {
     hide(headers);
     if let Ok(mut value) = HeaderValue::from_str(token.expose()) {

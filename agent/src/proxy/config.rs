@@ -1,4 +1,4 @@
-//! The stanzas `cache`, `api_proxy` and `listener`.
+//! Parses the `cache`, `api_proxy` and `listener` stanzas.
 
 use tenure_edge::config::{
     ConfigError, ListenAddress, ListenerConfig, ListenerDraft, ListenerTls, Section, Value,
@@ -7,22 +7,22 @@ use tenure_edge::config::{
 
 use super::keys;
 
-/// Which requests are made with the token of auto-auth.
+/// Which requests use the auto-auth token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TokenUse {
-    /// None.
+    /// No requests.
     #[default]
     Never,
-    /// Those without a token.
+    /// Requests without a token.
     WhereNone,
-    /// All.
+    /// All requests.
     Always,
 }
 
 /// A `listener`.
 #[derive(Clone, Debug)]
 pub struct AgentListener {
-    /// What each process has of it.
+    /// The settings shared with the server's listeners.
     pub edge: ListenerConfig,
     /// `require_request_header`.
     pub requires_header: bool,
@@ -32,10 +32,10 @@ pub struct AgentListener {
     pub enable_quit: bool,
 }
 
-/// How requests of services are answered.
+/// The proxy's configuration.
 #[derive(Clone, Debug, Default)]
 pub struct ProxyConfig {
-    /// `cache`: answers are kept.
+    /// Whether there is a `cache` stanza.
     pub caches: bool,
     /// `use_auto_auth_token`.
     pub token: TokenUse,
@@ -44,10 +44,10 @@ pub struct ProxyConfig {
 }
 
 impl ProxyConfig {
-    /// Takes its stanzas out of a file. Those of several files add up.
+    /// Parses the proxy's stanzas from one file, and merges them with those of earlier files.
     ///
     /// # Errors
-    /// A key is unknown, or its value is no good.
+    /// A key is unknown or has an invalid value.
     pub fn read(
         &mut self,
         top: &mut Section,
@@ -78,7 +78,7 @@ impl ProxyConfig {
         section.finish(warnings)
     }
 
-    /// What is worth a word of them together.
+    /// Returns warnings about the combined configuration.
     pub fn warnings(&self) -> Vec<String> {
         let is_open = |listener: &&AgentListener| {
             let address = listener.edge.address.tcp();
@@ -90,13 +90,14 @@ impl ProxyConfig {
         let warning = |listener: &AgentListener| {
             let address = &listener.edge.address;
             format!(
-                "listener {address}: whoever reaches it from other machines acts with the token of auto-auth"
+                "listener {address}: any client that can reach this address from another \
+                 machine can use the auto-auth token"
             )
         };
         open.map(warning).collect()
     }
 
-    /// Where services are answered, as the agent says it when it starts.
+    /// Returns the listeners' URLs, as printed at startup.
     pub fn addresses(&self) -> Vec<String> {
         let listeners = self.listeners.iter();
         let address = |listener: &AgentListener| match (&listener.edge.address, &listener.edge.tls)
@@ -114,7 +115,7 @@ fn token_use(value: &Value) -> Result<TokenUse, String> {
         Ok(true) => Ok(TokenUse::WhereNone),
         Ok(false) => Ok(TokenUse::Never),
         Err(_) if as_string(value).is_ok_and(|text| text == "force") => Ok(TokenUse::Always),
-        Err(_) => Err("is none of true, false, \"force\"".to_owned()),
+        Err(_) => Err("must be true, false or \"force\"".to_owned()),
     }
 }
 
@@ -212,7 +213,7 @@ mod tests {
         assert!(config.listeners[0].metrics_only && config.listeners[1].enable_quit);
         assert_eq!(warnings.len(), 2, "{warnings:?}");
         assert!(warnings[0].contains("persist") && warnings[1].contains("0.0.0.0:2"));
-        // What other machines can reach, isn't plain text by mistake.
+        // A non-loopback listener must not be plaintext by accident.
         let open = read("listener \"tcp\" { address = \"0.0.0.0:1\" }").unwrap_err();
         assert!(open.to_string().contains("tls_cert_file"), "{open}");
     }

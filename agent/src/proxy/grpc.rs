@@ -1,5 +1,5 @@
-//! Unary calls over gRPC: what the cache wants to know of them. Their bytes are passed on as they came; only the
-//! messages of the methods below are looked into.
+//! Inspects unary gRPC calls for the cache. Messages are forwarded as raw bytes, and only those of
+//! the methods below are decoded.
 
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
@@ -39,15 +39,16 @@ const REVOKE_ACCESSOR: &str = proto::RevokeAccessorRequest::METHOD;
 const REVOKE_LEASE: &str = proto::RevokeLeaseRequest::METHOD;
 const REVOKE_PREFIX: &str = proto::RevokePrefixRequest::METHOD;
 
-/// The numbers of `request_id` in the messages whose answers are kept. Each call has another id, and means the same.
+/// Field numbers of `request_id` in cacheable requests. It differs per call, so it is excluded from
+/// the cache key.
 const READ_ID: u32 = 3;
 const WRITE_ID: u32 = 3;
 const GRANT_ID: u32 = 5;
 const CREATE_TOKEN_ID: u32 = 13;
-/// Methods that change nothing begin so.
+/// Name prefixes of read-only methods.
 const READING: [&str; 6] = ["Count", "Get", "List", "Lookup", "Read", "Scan"];
 
-/// The unary methods of the contract; whatever else there is, may be a stream.
+/// Returns the API's unary methods. Any other method is treated as a stream.
 pub fn unary_methods() -> HashSet<String> {
     let files = FileDescriptorSet::decode(proto::FILE_DESCRIPTOR_SET).unwrap_or_default();
     let mut unary = HashSet::new();
@@ -63,7 +64,7 @@ pub fn unary_methods() -> HashSet<String> {
     unary
 }
 
-/// The one message of a body, if it isn't compressed.
+/// Returns the body's single message, unless it is compressed.
 fn message_of(body: &Bytes) -> Option<&[u8]> {
     let (prefix, message) = body.split_at_checked(PREFIX_BYTES)?;
     let [0, length @ ..] = prefix else {
@@ -73,8 +74,9 @@ fn message_of(body: &Bytes) -> Option<&[u8]> {
     (length as usize == message.len()).then_some(message)
 }
 
-/// Looks at a call, and gives it an id where it may make something and has none. `None`: its message is compressed, or
-/// isn't one. The cluster might read what can't be looked into here.
+/// Inspects a call, and adds a request ID to a read that lacks one, since reads can create leases.
+/// Returns `None` unless the body is one uncompressed message, because the cluster might accept a
+/// body that the proxy cannot inspect.
 pub fn plan(request: &mut Request<Bytes>) -> Option<Plan> {
     let method = request.uri().path().to_owned();
     let name = method.rsplit('/').next().unwrap_or_default();
@@ -87,7 +89,7 @@ pub fn plan(request: &mut Request<Bytes>) -> Option<Plan> {
     match method.as_str() {
         READ => read(request, message, &mut plan),
         _ => {
-            // What can't be read is refused by the cluster.
+            // The cluster rejects an undecodable message itself.
             let _ = look(&method, message, &body, &mut plan);
         }
     }
@@ -114,7 +116,7 @@ fn read(request: &mut Request<Bytes>, message: &[u8], plan: &mut Plan) {
     }
 }
 
-/// A message without one of its fields, with all others as they are.
+/// Returns `message` without one field, leaving the other bytes unchanged.
 fn without_field(message: &[u8], number: u32) -> Option<Bytes> {
     let (mut rest, mut kept) = (message, Vec::with_capacity(message.len()));
     while !rest.is_empty() {
@@ -209,7 +211,7 @@ fn look(
     Ok(())
 }
 
-/// How a call has ended.
+/// Returns a response's gRPC status.
 pub fn status_of(answer: &Relayed) -> Option<Status> {
     let trailers = answer.trailers.as_ref().and_then(Status::from_header_map);
     trailers.or_else(|| Status::from_header_map(&answer.headers))
@@ -226,7 +228,7 @@ fn auth_with(seconds: i64) -> Option<proto::Auth> {
     })
 }
 
-/// What lives on of an answer, and is renewed.
+/// Returns the renewable lease or token in a response.
 pub fn found(method: &str, answer: &Relayed) -> Option<Found> {
     let message = message_of(&answer.body)?;
     match method {
@@ -317,7 +319,7 @@ fn lease(
 
 fn token(auth: proto::Auth, said: fn(i64) -> Vec<u8>) -> Option<Found> {
     let is_kept = auth.renewable && !auth.accessor.is_empty() && !auth.client_token.is_empty();
-    // Renewals would spend the uses of a token.
+    // Renewals would consume a use-limited token's uses.
     let life = life_of(auth.lease_duration).filter(|_| is_kept && auth.num_uses.is_none())?;
     Some(Found {
         held: Held::Token {
@@ -331,7 +333,7 @@ fn token(auth: proto::Auth, said: fn(i64) -> Vec<u8>) -> Option<Found> {
     })
 }
 
-/// Takes the token out of an answer to who doesn't have it: the agent's own is for nobody else to see.
+/// Removes the agent's token and accessor from a response, which callers must not see.
 pub fn without_token(method: &str, answer: &mut Relayed) {
     let hidden = message_of(&answer.body).and_then(|message| hide(method, message));
     if let Some(message) = hidden {
@@ -408,7 +410,7 @@ mod tests {
         assert_ne!(one.kept_by, read_of("database/creds/b", "1").0.kept_by);
         assert!(one.repeatable);
         assert_eq!(sent.body(), read_of("database/creds/a", "1").1.body());
-        // Without one it gets one.
+        // A read without an ID gets one.
         let (none, sent) = read_of("database/creds/a", "");
         assert_eq!(none.kept_by, one.kept_by);
         let sent = proto::ReadRequest::decode(message_of(sent.body()).unwrap()).unwrap();

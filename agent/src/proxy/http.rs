@@ -1,4 +1,4 @@
-//! Requests and answers over HTTP: what the cache wants to know of them.
+//! Inspects HTTP requests and responses for the cache.
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request};
@@ -13,7 +13,8 @@ use super::paths;
 use super::plan::Plan;
 use crate::cache::kept::{Found, Held, LifeAt};
 
-/// Looks at a request, and gives it an id where it makes something that is to be made once.
+/// Inspects a request, and adds a request ID if it may create a lease or token, so that a retry
+/// cannot create two.
 pub fn plan(request: &mut Request<Bytes>) -> Plan {
     let path = percent_decode_str(request.uri().path()).decode_utf8_lossy();
     let Some(path) = path.strip_prefix("/v1/") else {
@@ -77,7 +78,7 @@ struct Auth<'a> {
     lease_duration: Option<&'a RawValue>,
 }
 
-/// What lives on of an answer.
+/// Returns the lease or token in a response.
 pub fn found(answer: &Relayed) -> Option<Found> {
     let envelope: Envelope<'_> = serde_json::from_slice(&answer.body).ok()?;
     if envelope.wrap_info.is_some() {
@@ -87,7 +88,7 @@ pub fn found(answer: &Relayed) -> Option<Found> {
         Some(auth) => {
             let auth: Auth<'_> = serde_json::from_str(auth.get()).ok()?;
             let token = Secret::new(auth.client_token);
-            // A batch token has no accessor, and renewals would spend the uses of a token.
+            // A batch token has no accessor, and renewals would consume a use-limited token's uses.
             if auth.num_uses != 0 || token.is_empty() || auth.accessor.is_empty() {
                 return None;
             }
@@ -109,7 +110,7 @@ pub fn found(answer: &Relayed) -> Option<Found> {
         None => return None,
     };
     let life: u64 = seconds.get().parse().ok().filter(|life| *life > 0)?;
-    // It is a part of the very text of the body.
+    // `seconds` borrows from the body, so the pointer difference is its offset.
     let start = (seconds.get().as_ptr() as usize).checked_sub(answer.body.as_ptr() as usize)?;
     Some(Found {
         held,
@@ -119,14 +120,14 @@ pub fn found(answer: &Relayed) -> Option<Found> {
     })
 }
 
-/// Takes the token out of an answer to who doesn't have it: the agent's own is for nobody else to see.
+/// Removes the agent's token and accessor from a response, which callers must not see.
 pub fn without_token(answer: &mut Relayed) {
     if let Some(body) = json_without_token(&answer.body) {
         answer.body = body.into();
     }
 }
 
-/// The same for a text of JSON, an envelope or its data. `None`: it is no object.
+/// Redacts a JSON response envelope or its `data`. Returns `None` if `text` is not an object.
 pub fn json_without_token(text: &[u8]) -> Option<Vec<u8>> {
     let mut value: Value = serde_json::from_slice(text).ok()?;
     let fields = value.as_object_mut()?;
@@ -160,7 +161,7 @@ mod tests {
         }
     }
 
-    /// What is handed out of an answer that has seven seconds left.
+    /// Returns the body that a cache hit serves with seven seconds remaining.
     fn later(body: &'static str) -> String {
         let answer = answer(body);
         let found = found(&answer).unwrap();

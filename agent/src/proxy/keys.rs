@@ -1,22 +1,23 @@
-//! The keys of the stanzas `listener`, `cache` and `api_proxy`.
+//! The keys of the `listener`, `cache` and `api_proxy` stanzas.
 
 use tenure_edge::config::keys::Foreign::{Ignored, RefusedUnlessFalse};
 use tenure_edge::config::keys::{self, Key, Table, Takes, joined, key, no, none};
 
-/// The tables of this module, for the documentation.
+/// This module's tables, for the documentation.
 pub const TABLES: &[&Table] = &[&LISTENER, &SOCKET, &AGENT_API, &CACHE, &API_PROXY];
 
 /// `listener "tcp"`.
 pub const LISTENER: Table = Table {
-    about: "Where services are answered, over HTTP and gRPC. On an address of this machine alone it is plain text \
-            unless it has a certificate.",
+    about: "Serves HTTP and gRPC requests. A loopback listener uses plaintext unless it has a \
+         certificate.",
     keys: &joined::<Key, { keys::LISTENER.keys.len() + OWN.len() }>(keys::LISTENER.keys, OWN),
     ..keys::LISTENER
 };
 
 /// `listener "unix"`.
 pub const SOCKET: Table = Table {
-    about: "A socket in the file system: who may write to it, is answered.",
+    about: "Serves requests on a Unix socket. Any process with write permission on the socket \
+         can use it.",
     keys: &joined::<Key, { keys::SOCKET.keys.len() + OWN.len() }>(keys::SOCKET.keys, OWN),
     ..keys::SOCKET
 };
@@ -26,51 +27,53 @@ const OWN: &[Key] = &[
         "require_request_header",
         Takes::Flag,
         no,
-        "Whether requests without `X-Vault-Request: true` are refused: no web page and no redirect can send it.",
+        "Reject requests without the `X-Vault-Request: true` header. Web pages and \
+         redirects cannot set it, so this protects against SSRF.",
     ),
     key(
         "role",
         Takes::Text("`default` or `metrics_only`"),
         || "default".into(),
-        "`metrics_only`: nothing but `/agent/v1/metrics` is answered.",
+        "With `metrics_only`, the listener serves only `/agent/v1/metrics`.",
     ),
     key(
         "agent_api",
         Takes::Stanza,
         none,
-        "What the agent does when it is asked.",
+        "Settings of the agent's own API.",
     ),
 ];
 
 /// `listener { agent_api { … } }`.
 pub const AGENT_API: Table = Table {
     stanza: "listener: agent_api",
-    about: "What the agent does when it is asked.",
+    about: "Settings of the agent's own API.",
     keys: &[key(
         "enable_quit",
         Takes::Flag,
         no,
-        "Whether a POST of `/agent/v1/quit` ends the agent.",
+        "Allow `POST /agent/v1/quit` to stop the agent.",
     )],
     foreign: &[],
 };
 
-const MEMORY: &str = "the cache is in memory: after a start secrets are fetched anew";
-const CONSISTENT: &str = "a read shows what was written before it, whichever server answers";
-const STATIC: &str = "what has no lease isn't kept: nobody would tell when it changes";
+const MEMORY: &str = "the cache is in memory only, so secrets are fetched again after a restart";
+const CONSISTENT: &str = "reads are always consistent, on every server";
+const STATIC: &str = "secrets without a lease are not cached, because the agent is not notified of changes";
 
 const USE_AUTO_AUTH_TOKEN: Key = key(
     "use_auto_auth_token",
     Takes::Text("true, false or `force`"),
     no,
-    "Whether requests without a token are made with that of auto-auth; with `force` all are.",
+    "Use the auto-auth token for requests that have no token. `force` uses it for all requests.",
 );
 
 /// `cache`.
 pub const CACHE: Table = Table {
     stanza: "cache",
-    about: "Tokens and leases that services get through the agent are kept and renewed: who asks the same again, gets \
-            the same. Without this stanza requests are passed on.",
+    about: "Caches and renews the tokens and leases that services obtain through the agent. An \
+         identical request gets the same response. Without this stanza, requests are only \
+         forwarded.",
     keys: &[USE_AUTO_AUTH_TOKEN],
     foreign: &[
         ("persist", Ignored(MEMORY)),
@@ -87,7 +90,7 @@ pub const CACHE: Table = Table {
         ),
         (
             "disable_caching_dynamic_secrets",
-            RefusedUnlessFalse("leave the stanza out"),
+            RefusedUnlessFalse("omit the cache stanza instead"),
         ),
     ],
 };
@@ -95,14 +98,15 @@ pub const CACHE: Table = Table {
 /// `api_proxy`.
 pub const API_PROXY: Table = Table {
     stanza: "api_proxy",
-    about: "With which token requests are passed on. The same key in `cache` is an older name.",
+    about: "Selects the token used for forwarded requests. The same key in `cache` is an older \
+         alias.",
     keys: &[USE_AUTO_AUTH_TOKEN],
     foreign: &[
         ("enforce_consistency", Ignored(CONSISTENT)),
         ("when_inconsistent", Ignored(CONSISTENT)),
         (
             "prepend_configured_namespace",
-            RefusedUnlessFalse("there are no namespaces"),
+            RefusedUnlessFalse("namespaces are not supported"),
         ),
     ],
 };

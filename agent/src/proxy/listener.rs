@@ -1,4 +1,5 @@
-//! The listeners: those of the edge, with its bounds, and before the proxy what each of them allows.
+//! The agent's listeners. They use the `edge` crate's listeners and limits, and apply each
+//! listener's access rules before the proxy.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,29 +24,29 @@ use super::config::{AgentListener, ProxyConfig, TokenUse};
 use super::{LOG, Proxy, api, refusal as refused};
 use crate::session::Sessions;
 
-/// By this header a client says that it means to ask: no web page and no redirect can send it.
+/// The SSRF protection header, which web pages and redirects cannot set.
 const REQUEST: &str = "x-vault-request";
-/// What is read as a file.
+/// The snapshot endpoint, whose response is streamed.
 const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
-/// Streams of other services than ours.
+/// Streaming methods of the standard gRPC services.
 const STREAMS_OF_OTHERS: [&str; 3] = [
     "/grpc.health.v1.Health/Watch",
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
     "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
 
-/// Listeners that are bound and not yet served.
+/// Listeners that are bound but not yet serving.
 pub struct Listeners {
     bound: Vec<(ClientListener, BoxedService)>,
     health: Vec<HealthListener>,
     edge: Edge,
     proxy: Proxy,
     caches: bool,
-    /// Whether the agent is of use only with a session.
+    /// Whether the agent is healthy only while it has a session.
     needs_session: bool,
 }
 
-/// What one listener allows.
+/// One listener's access rules.
 struct Gate {
     proxy: Proxy,
     metrics: Arc<Metrics>,
@@ -55,10 +56,10 @@ struct Gate {
 }
 
 impl Listeners {
-    /// Binds all addresses, so that a mistake shows at the start. `quit` is cancelled when a request ends the agent.
+    /// Binds all addresses, so that errors surface at startup. A quit request cancels `quit`.
     ///
     /// # Errors
-    /// An address can't be had, or a certificate can't be used.
+    /// An address cannot be bound, or a certificate is invalid.
     pub async fn bind(
         config: &ProxyConfig,
         proxy: &Proxy,
@@ -92,7 +93,7 @@ impl Listeners {
         })
     }
 
-    /// Their certificates, to be read again on SIGHUP.
+    /// Returns handles for reloading the listeners' certificates on SIGHUP.
     pub fn tls_reloads(&self) -> Vec<TlsReload> {
         let listeners = self.bound.iter();
         listeners
@@ -100,7 +101,7 @@ impl Listeners {
             .collect()
     }
 
-    /// Serves until `stop` is cancelled and what was begun is answered.
+    /// Serves until `stop` is cancelled and the requests in progress have finished.
     pub async fn serve(self, stop: CancellationToken) {
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(self.proxy.cache()).sweep(stop.clone()));
@@ -133,7 +134,7 @@ impl Listeners {
     }
 }
 
-/// Says that the agent serves as long as it has what it needs.
+/// Reports `SERVING` unless a session is required and missing.
 async fn report(reporter: HealthReporter, mut sessions: Sessions, needs_session: bool) {
     loop {
         let serves = !needs_session || sessions.borrow_and_update().is_some();
@@ -148,10 +149,10 @@ async fn report(reporter: HealthReporter, mut sessions: Sessions, needs_session:
     }
 }
 
-/// What the listeners need to know of requests.
+/// Returns the listeners' shared configuration.
 fn edge(metrics: &Arc<Metrics>) -> Edge {
     let mut methods = Methods::default();
-    // They are ours: if they can't be read, calls have no names in the metrics.
+    // These are Tenure's own descriptors. A failure would only leave calls unnamed in the metrics.
     let _ = methods.add_descriptors(proto::FILE_DESCRIPTOR_SET);
     for path in STREAMS_OF_OTHERS {
         methods.add_streamed(path);
@@ -187,7 +188,8 @@ impl Gate {
     }
 
     async fn answer(&self, mut request: Request<Body>) -> Response<Body> {
-        // The cluster doesn't get them: what they say must not count here either.
+        // Hop-by-hop headers do not reach the cluster, so they must not affect decisions here
+        // either.
         remove_connection_headers(request.headers_mut());
         let protocol = Protocol::of(&request);
         if self.requires_header && !says_that_it_asks(request.headers()) {
@@ -199,7 +201,7 @@ impl Gate {
         let path = request.uri().path();
         let is_own = protocol == Protocol::Http && path.starts_with("/agent/");
         if self.metrics_only && path != api::METRICS {
-            let message = "this listener serves metrics alone";
+            let message = "this listener serves only metrics";
             let status = refusal(Code::Unimplemented, "METRICS_ONLY", message, Applied::No);
             return refused::response(protocol, refused::said(protocol, &status));
         }
@@ -226,13 +228,14 @@ impl Gate {
     }
 }
 
-/// Vault takes no other value, and the header once.
+/// As in Vault, the header must appear exactly once, with the value `true`.
 fn says_that_it_asks(headers: &HeaderMap) -> bool {
     let mut said = headers.get_all(REQUEST).iter();
     said.next().is_some_and(|value| value == "true") && said.next().is_none()
 }
 
-/// A request with its body, which the edge has bounded. The cluster reads none of others than these.
+/// Reads a request's size-limited body. Like the cluster, ignores the body of other methods than
+/// POST, PUT and PATCH.
 async fn whole(request: Request<Body>) -> Result<Request<Bytes>, Status> {
     let (head, body) = request.into_parts();
     let has_body = matches!(head.method, Method::POST | Method::PUT | Method::PATCH);
@@ -268,7 +271,7 @@ mod tests {
         let request = Request::get("/v1/auth/token/lookup-self")
             .header("connection", "content-type")
             .header("content-type", "application/grpc");
-        // It is answered as what it is to the cluster: not gRPC.
+        // The cluster would not see the content type, so this is handled as HTTP, not gRPC.
         let answer = gate.answer(request.body(Body::empty()).unwrap()).await;
         assert_eq!(answer.status(), 412);
     }

@@ -1,5 +1,5 @@
-//! Answers what services ask, over HTTP and gRPC, with the token of auto-auth where they have none. It decides
-//! nothing about rights: the cluster judges each request by the token that it is made with.
+//! Proxies services' HTTP and gRPC requests to the cluster, optionally adding the auto-auth token.
+//! It makes no authorization decisions: the cluster authorizes each request with its token.
 
 mod api;
 mod caching;
@@ -42,14 +42,14 @@ use crate::limits::{
 };
 use crate::session::{Clients, Sessions};
 
-/// Names in the log: those of Vault's agent.
+/// Log targets, which match Vault Agent's.
 const LOG: &str = "tenure_agent::cache";
 const PROXY_LOG: &str = "tenure_agent::cache::apiproxy";
 
-/// The header that asks for a wrapped answer: it is opened once, and kept by nobody.
+/// The header that requests response wrapping. Wrapped responses are single-use and never cached.
 const WRAP_TTL: &str = "x-vault-wrap-ttl";
 
-/// Passes requests on to the cluster, through the cache. Clones are the same one.
+/// A shared handle that forwards requests to the cluster, through the cache.
 #[derive(Clone)]
 pub struct Proxy(Arc<Shared>);
 
@@ -57,44 +57,44 @@ struct Shared {
     clients: Clients,
     sessions: Sessions,
     cache: Arc<Cache>,
-    /// How listeners answer.
+    /// The mode for requests from listeners.
     usual: Manner,
-    /// Methods of gRPC that are no streams.
+    /// The unary gRPC methods.
     unary: HashSet<String>,
-    /// For revocations that go on though their caller has hung up.
+    /// Limits revocations that continue after their caller disconnects.
     places: Arc<Semaphore>,
 }
 
-/// How requests are answered.
+/// How a request is proxied.
 #[derive(Clone, Copy, Debug)]
 struct Manner {
     token: TokenUse,
     caches: bool,
-    /// The end of what can't be renewed is followed, too: a template has to hear of it.
+    /// Whether non-renewable leases are tracked too, so that templates learn of their expiry.
     follows_all: bool,
 }
 
-/// A request on its way.
+/// A request being proxied.
 struct Exchange {
     protocol: Protocol,
     request: Request<Bytes>,
     plan: Plan,
     caller: Caller,
-    /// Its path and its verb in the log: those that it would have over HTTP, where they are known.
+    /// The path and method to log. For gRPC, these are the HTTP equivalents if known.
     path: String,
     method: Method,
     asked_at: Instant,
     until: Instant,
     manner: Manner,
-    /// What stands for it, and for its path, where its answer may be kept.
+    /// The cache keys of the request and of its path, if it is cacheable.
     keys: Option<(Key, Key)>,
 }
 
-/// What a call holds until it is done, so that there are never too many that nobody may wait for.
+/// A guard that a detached call holds, which limits the number of such calls.
 enum Hold {
-    /// Others wait for it.
+    /// Other requests wait for this call.
     Lead(cache::Lead),
-    /// It is a revocation.
+    /// The call is a revocation.
     Place(OwnedSemaphorePermit),
 }
 
@@ -105,10 +105,10 @@ impl std::fmt::Debug for Proxy {
 }
 
 impl Proxy {
-    /// Passes requests on by the newest of `clients`, with the token of the session in force.
+    /// Creates a proxy that uses the newest of `clients` and the current session's token.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// The random source failed.
     pub fn new(
         config: &ProxyConfig,
         clients: Clients,
@@ -130,18 +130,19 @@ impl Proxy {
         })))
     }
 
-    /// What is kept.
+    /// Returns the cache.
     pub(crate) fn cache(&self) -> &Arc<Cache> {
         &self.0.cache
     }
 
-    /// The ids of leases and the accessors of tokens that [`Self::answer`] gave, and that have ended.
+    /// Subscribes to the lease IDs and token accessors from [`Self::execute_internal`] that have
+    /// expired or been revoked.
     pub fn lease_ends(&self) -> broadcast::Receiver<Arc<str>> {
         self.0.cache.lease_ends()
     }
 
-    /// Answers one request of the agent's own, as a listener gets it: `/v1/…`. Without a token it is made with that
-    /// of auto-auth, and always through the cache, so that templates share leases with everybody else.
+    /// Executes one of the agent's own `/v1/…` requests, with the auto-auth token unless it has
+    /// one. It always uses the cache, so that templates share leases with other clients.
     pub async fn answer(&self, request: Request<Bytes>) -> Response<Bytes> {
         let manner = Manner {
             token: TokenUse::WhereNone,
@@ -156,7 +157,7 @@ impl Proxy {
         {
             Ok(body) => Response::from_parts(head, body.to_bytes()),
             Err(_) => {
-                let message = "the answer is too large, or broke off";
+                let message = "the response is too large or was interrupted";
                 let refused = refusal::json(StatusCode::BAD_GATEWAY, message);
                 let mut response = Response::new(refused.body);
                 *response.status_mut() = refused.status;
@@ -165,14 +166,14 @@ impl Proxy {
         }
     }
 
-    /// Answers a request of a service whose body is there.
+    /// Serves a request whose body has been read.
     async fn serve(&self, request: Request<Bytes>) -> Response<Body> {
         let protocol = Protocol::of(&request);
         let answer = self.carry_out(request, self.0.usual).await;
         refusal::response(protocol, answer)
     }
 
-    /// Passes on a request whose body or answer is a stream.
+    /// Forwards a request with a streaming body or response.
     async fn stream(&self, mut request: Request<Body>) -> Response<Body> {
         let protocol = Protocol::of(&request);
         let (path, method) = (
@@ -197,7 +198,7 @@ impl Proxy {
         }
     }
 
-    /// Logs a request, chooses its token, and puts the agent's into its headers where that is used.
+    /// Logs a request and selects its token, setting the auto-auth token's header if needed.
     fn receive<T>(
         &self,
         request: &mut Request<T>,
@@ -227,7 +228,7 @@ impl Proxy {
 
     async fn carry_out(&self, mut request: Request<Bytes>, manner: Manner) -> Relayed {
         let protocol = Protocol::of(&request);
-        // Answers are looked into.
+        // Disable compression, because the proxy inspects responses.
         request.headers_mut().remove("accept-encoding");
         request.headers_mut().remove("grpc-accept-encoding");
         let plan = match protocol {
@@ -246,7 +247,7 @@ impl Proxy {
         };
         let caller = self.receive(&mut request, manner.token, (&path, &method));
         if plan.tells_own_token && caller.is_agent() {
-            // Wrapped, it would be told to who opens it.
+            // Unwrapping the response would reveal the agent's token.
             request.headers_mut().remove(WRAP_TTL);
         }
         let deadline = request.extensions().get::<Deadline>();
@@ -273,7 +274,7 @@ impl Proxy {
     async fn resolve(&self, exchange: Exchange) -> Relayed {
         let exchange = Arc::new(exchange);
         let Some((key, path_key)) = exchange.keys else {
-            // What it ended has to be forgotten, also if its caller doesn't wait.
+            // Revoked entries must be evicted even if the caller disconnects.
             if exchange.plan.ends.is_some()
                 && let Ok(place) = Arc::clone(&self.0.places).try_acquire_owned()
             {
@@ -300,7 +301,7 @@ impl Proxy {
         answer
     }
 
-    /// Makes a call that goes on though its caller hangs up.
+    /// Runs a call in its own task, so that it continues if the caller disconnects.
     async fn undisturbed(&self, exchange: Arc<Exchange>, hold: Hold) -> Relayed {
         let (proxy, protocol) = (self.clone(), exchange.protocol);
         let call = async move {
@@ -313,14 +314,14 @@ impl Proxy {
         };
         let answer = tokio::spawn(call.instrument(Span::current())).await;
         answer.unwrap_or_else(|_| {
-            let message = "the request was given up";
+            let message = "the request was aborted";
             let status =
                 tenure_edge::listen::refusal(Code::Internal, "INTERNAL", message, Applied::Maybe);
             refusal::said(protocol, &status)
         })
     }
 
-    /// Makes a call, and forgets what it ended.
+    /// Forwards a request, and evicts the entries that it revoked.
     async fn forward(&self, exchange: &Exchange) -> Relayed {
         let (path, method) = (&exchange.path, &exchange.method);
         if exchange.manner.caches {

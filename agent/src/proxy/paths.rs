@@ -1,4 +1,5 @@
-//! What a logical path means to the cache: the same over HTTP and in the generic calls of gRPC.
+//! Classifies logical paths for the cache. The rules are the same for HTTP and the generic gRPC
+//! calls.
 
 use serde_json::Value;
 use tenure_client::Secret;
@@ -6,8 +7,8 @@ use tenure_client::Secret;
 use crate::cache::Ends;
 use crate::limits::LOGGED_PATH_BYTES_MAX;
 
-/// Whether an answer from there may be kept, if it holds a lease or a token. Not what renews or looks up, nor what
-/// is given once.
+/// Returns whether a response from `path` may be cached if it has a lease or token. Renewals,
+/// lookups and single-use responses may not.
 pub fn may_be_kept(path: &str) -> bool {
     match path.split_once('/') {
         Some(("sys", rest)) => rest.starts_with("leases/grant/"),
@@ -19,7 +20,7 @@ pub fn may_be_kept(path: &str) -> bool {
     }
 }
 
-/// Whether a write there is carried out once under the id of its request.
+/// Returns whether the cluster deduplicates writes to `path` by request ID.
 pub fn takes_request_id(path: &str) -> bool {
     match path.split_once('/') {
         Some(("sys", rest)) => rest.starts_with("leases/grant/"),
@@ -32,12 +33,12 @@ fn is_create(of_tokens: &str) -> bool {
     of_tokens == "create" || of_tokens == "create-orphan" || of_tokens.starts_with("create/")
 }
 
-/// Whether a write there makes something that is to be made once, though its sender gives it no id.
+/// Returns whether a write to `path` creates a token or lease, so that the proxy adds a request ID.
 pub fn makes_something(path: &str) -> bool {
     takes_request_id(path) && (path.starts_with("sys/") || path.starts_with("auth/"))
 }
 
-/// Whether a write there proves who its sender is: what token it shows, doesn't matter.
+/// Returns whether a write to `path` is a login, which ignores the request's token.
 pub fn is_login(path: &str) -> bool {
     let mut segments = path.split('/');
     segments.next() == Some("auth")
@@ -45,7 +46,8 @@ pub fn is_login(path: &str) -> bool {
         && segments.any(|segment| segment == "login")
 }
 
-/// Whether the answer may tell the token that it was asked for with. A lookup does that where it names none.
+/// Returns whether the response may contain the request's own token. `lookup` does if no token is
+/// given.
 pub fn tells_own_token(path: &str) -> bool {
     matches!(
         path,
@@ -53,13 +55,13 @@ pub fn tells_own_token(path: &str) -> bool {
     )
 }
 
-/// What a write there ends.
+/// Returns what a write to `path` revokes.
 pub fn ends(path: &str, body: &[u8]) -> Option<Ends> {
     let field = |name: &str| {
         let fields: Value = serde_json::from_slice(body).ok()?;
         Some(fields.get(name)?.as_str()?.to_owned())
     };
-    // The older names of the same.
+    // Also accept the legacy paths directly under `sys/`.
     let leases = path
         .strip_prefix("sys/leases/")
         .or_else(|| path.strip_prefix("sys/"));
@@ -83,7 +85,8 @@ pub fn ends(path: &str, body: &[u8]) -> Option<Ends> {
     }
 }
 
-/// A path as it may be logged: without what looks like a token, which older clients put there.
+/// Returns `path` with anything that looks like a token redacted. Older clients put tokens in
+/// paths.
 pub fn logged(path: &str) -> String {
     const TOKENS: [&str; 5] = ["hvs.", "hvb.", "hvr.", "s.", "b."];
     let is_token = |segment: &&str| {
@@ -97,7 +100,7 @@ pub fn logged(path: &str) -> String {
         .take(LOGGED_PATH_BYTES_MAX)
         .enumerate()
         .map(|(at, segment)| {
-            // What follows the verb there is a token.
+            // Under `auth/token/`, segments after the operation are tokens.
             match is_token(&segment) || of_tokens && at > 4 {
                 true => "…",
                 false => segment,

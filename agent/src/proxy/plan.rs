@@ -1,23 +1,23 @@
-//! What is known of a request before it is sent.
+//! The result of inspecting a request before it is forwarded.
 
 use bytes::Bytes;
 use http::Method;
 
 use crate::cache::Ends;
 
-/// What is known of a request before it is sent.
+/// How the proxy handles a request.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// To send it twice is as good as once.
+    /// Whether it is safe to retry.
     pub repeatable: bool,
-    /// What of its body makes its answer, where that may be kept.
+    /// The body bytes that go into the cache key, if the request is cacheable.
     pub kept_by: Option<Bytes>,
-    /// It proves who its sender is: what token it shows, doesn't matter.
+    /// Whether it is a login, which ignores the request's token.
     pub is_login: bool,
-    /// What it ends.
+    /// What it revokes.
     pub ends: Option<Ends>,
-    /// The verb and the path (`/v1/…`) that a call of gRPC would have over HTTP.
+    /// The equivalent HTTP method and path (`/v1/…`) of a gRPC call.
     pub over_http: Option<(Method, String)>,
-    /// Its answer tells the token that it is made with.
+    /// Whether its response contains the request's own token.
     pub tells_own_token: bool,
 }

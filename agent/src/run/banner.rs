@@ -1,4 +1,4 @@
-//! What the agent says on standard output when it starts, in the words that the users of Vault's agent know.
+//! The startup banner on standard output, in Vault Agent's format.
 
 use std::io::Write;
 
@@ -6,12 +6,12 @@ use tenure_edge::config::LogLevel;
 
 use crate::config::AgentConfig;
 
-/// How wide the names are.
+/// Width of the name column.
 const NAMES: usize = 24;
 
-/// Says how the agent is set up.
+/// Prints the banner.
 pub(super) fn show(config: &AgentConfig) {
-    // A closed terminal is no reason not to serve.
+    // A closed stdout must not stop the agent.
     let _ = std::io::stdout().write_all(text(config).as_bytes());
     let _ = std::io::stdout().flush();
 }

@@ -1,10 +1,10 @@
-//! The file with the agent's process id, which goes with the agent.
+//! The agent's PID file.
 
 use std::path::{Path, PathBuf};
 
 use super::RunError;
 
-/// The file.
+/// A PID file that is removed on drop.
 pub(super) struct PidFile(PathBuf);
 
 impl PidFile {
@@ -20,7 +20,7 @@ impl PidFile {
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        // Another agent may have written its own since.
+        // Another agent may have overwritten it since.
         let own = format!("{}\n", std::process::id());
         if std::fs::read_to_string(&self.0).is_ok_and(|text| text == own) {
             let _ = std::fs::remove_file(&self.0);

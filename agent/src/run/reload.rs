@@ -1,6 +1,6 @@
-//! SIGHUP: the configuration and the certificates are read again. What a running agent can take over is in force at
-//! once; what it can't is named in the log. A configuration that is no good changes nothing; a template that
-//! can't be read leaves the old templates in force.
+//! Reloads the configuration and certificates on SIGHUP. Reloadable settings take effect
+//! immediately, and changes to the others are logged. An invalid configuration changes nothing, and
+//! an unreadable template leaves the old templates in effect.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -14,38 +14,40 @@ use tokio::sync::watch;
 use crate::config::{AgentConfig, Options};
 use crate::template::config::TemplateConfig;
 
-/// What a running agent takes over.
+/// The state needed for reloading.
 pub(super) struct Reload {
     pub options: Options,
-    /// The configuration in force. Its templates are those of the start: later ones go to `templates`.
+    /// The current configuration. Its templates are those from startup; reloaded ones go to
+    /// `templates`.
     pub config: AgentConfig,
     pub logs: Arc<LogHandle>,
     pub clients: watch::Sender<Client>,
     pub templates: watch::Sender<TemplateConfig>,
-    /// When the files of the certificates by which the cluster is called were written.
+    /// Modification times of the cluster client's certificate files.
     pub written: Vec<Option<SystemTime>>,
-    /// Those of the listeners.
+    /// The listeners' certificates.
     pub certificates: Vec<TlsReload>,
 }
 
 impl Reload {
-    /// Reads all again, and says in the log what came of it.
+    /// Reloads everything and logs the result.
     pub(super) async fn run(&mut self) {
         match self.read().await {
             Ok(new) => self.take(new),
             Err(error) => {
-                tracing::error!(target: "tenure_agent::agent", %error, "the configuration can't be used: the old one stays in force");
+                tracing::error!(target: "tenure_agent::agent", %error, "failed to reload the configuration; keeping the previous one");
             }
         }
         for certificate in &self.certificates {
             if let Err(error) = certificate.reload(None).await {
-                tracing::error!(target: "tenure_agent::agent", %error, "the old certificate of a listener stays");
+                tracing::error!(target: "tenure_agent::agent", %error, "failed to reload a listener's certificate; keeping the previous one");
             }
         }
         self.call_anew();
     }
 
-    /// Certificates are exchanged without a word to the agent, too.
+    /// Rebuilds the client if its certificate files changed, since they can be rotated without a
+    /// SIGHUP.
     pub(super) fn look(&mut self) {
         if self.written != self.config.cluster.certificates_written() {
             self.call_anew();
@@ -57,10 +59,10 @@ impl Reload {
         match self.config.cluster.client() {
             Ok(client) => {
                 self.clients.send_replace(client);
-                tracing::info!(target: "tenure_agent::agent", "certificates were read again");
+                tracing::info!(target: "tenure_agent::agent", "reloaded the certificates");
             }
             Err(error) => {
-                tracing::error!(target: "tenure_agent::agent", error, "the old certificates stay");
+                tracing::error!(target: "tenure_agent::agent", error, "failed to reload the certificates; keeping the previous ones");
             }
         }
     }
@@ -71,7 +73,7 @@ impl Reload {
         let read = tokio::task::spawn_blocking(read).await;
         read.unwrap_or(Err(ConfigError::Missing {
             key: "-config",
-            problem: "reading it broke off",
+            problem: "loading the configuration was interrupted",
         }))
     }
 
@@ -80,19 +82,19 @@ impl Reload {
             tracing::warn!(target: "tenure_agent::config", "{warning}");
         }
         for key in needs_restart(&self.config, &new) {
-            tracing::warn!(target: "tenure_agent::agent", key, "this setting has changed, and counts after a restart");
+            tracing::warn!(target: "tenure_agent::agent", key, "this setting changed, but takes effect only after a restart");
         }
         self.logs.set_level(new.log.level);
         self.config.log.level = new.log.level;
         self.config.cluster = new.cluster;
         self.templates.send_replace(new.template);
-        tracing::info!(target: "tenure_agent::agent", "the configuration was read again");
+        tracing::info!(target: "tenure_agent::agent", "reloaded the configuration");
     }
 }
 
-/// The settings that differ, and that a running agent can't take over.
+/// Returns the changed settings that require a restart.
 fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<&'static str> {
-    // What they show of themselves is all but secrets.
+    // Compare the `Debug` output, which covers everything except secrets.
     let shown = |of: &dyn std::fmt::Debug| format!("{of:?}");
     [
         ("log_format", old.log.format != new.log.format),

@@ -1,4 +1,4 @@
-//! Where the token of auto-auth is written.
+//! Sinks: destinations for the auto-auth token.
 
 pub mod config;
 mod encrypted;
@@ -10,16 +10,17 @@ use tenure_client::{Client, Secret};
 
 pub(crate) use self::server::Server;
 
-/// What auto-auth gives to sinks.
+/// A token that auto-auth publishes to the sinks.
 #[derive(Debug)]
 pub(crate) struct Issued {
-    /// The token, or where it waits wrapped.
+    /// The token, or its wrap info as JSON.
     pub text: Secret,
-    /// Calls with the token, and its accessor. `None`: it is wrapped already.
+    /// A client with the token, and its accessor. `None` if the token is already wrapped.
     pub holder: Option<(Client, String)>,
 }
 
-/// Where a wrapped answer waits, as Vault's agent writes it. `wrapped_accessor` is that of the token in it.
+/// Returns wrap info as JSON, in Vault Agent's format. `wrapped_accessor` is the wrapped token's
+/// accessor.
 pub(crate) fn wrap_info_text(info: &WrapInfo, wrapped_accessor: &str) -> Secret {
     let text = serde_json::json!({
         "token": info.token,

@@ -1,4 +1,4 @@
-//! Logs in by the id of a role and a secret id, which may come wrapped.
+//! AppRole login, with a role ID and an optionally wrapped secret ID.
 
 use std::path::PathBuf;
 
@@ -10,49 +10,50 @@ use zeroize::Zeroizing;
 use super::files::SecretFile;
 use super::{Proof, login};
 
-/// `method "approle"`.
+/// Keys of `method "approle"`.
 pub const APPROLE: Table = Table {
     stanza: "method \"approle\": config",
-    about: "Logs in by the id of a role and a secret id.",
+    about: "Logs in with a role ID and a secret ID.",
     keys: &[
         key(
             "role_id_file_path",
             PATH,
             needed,
-            "A file with the id of the role.",
+            "Path to a file that contains the role ID.",
         ),
         key(
             "secret_id_file_path",
             PATH,
             none,
-            "A file with a secret id, unless the role takes none. It is read for each login; what it held last counts \
-             where it is gone.",
+            "Path to a file that contains the secret ID, if the role requires one. It is \
+             read for each login. If it is missing, the last value read is used.",
         ),
         key(
             "remove_secret_id_file_after_reading",
             Takes::Flag,
             || "true".into(),
-            "Whether the file is removed after a login that was good.",
+            "Remove the file after a successful login.",
         ),
         key(
             "secret_id_response_wrapping_path",
             Takes::Text("path"),
             none,
-            "The file holds the token of a wrapped secret id, which was made at this path \
-             (`auth/approle/role/app/secret-id`). Another one is not opened.",
+            "If set, the file contains a wrapping token for the secret ID, which must have \
+             been created at this path (such as `auth/approle/role/app/secret-id`). Other \
+             wrapping tokens are not unwrapped.",
         ),
     ],
     foreign: &[],
 };
 
-/// The settings, and what was read.
+/// AppRole settings and cached credentials.
 #[derive(Clone, Debug)]
 pub struct Approle {
     role_id: SecretFile,
     secret_id: Option<SecretFile>,
     removes: bool,
     wrapping_path: Option<String>,
-    /// The wrapping token that was opened last, and what was in it.
+    /// The last wrapping token that was unwrapped, and its secret ID.
     opened: Option<(Secret, Secret)>,
 }
 
@@ -74,12 +75,12 @@ impl Approle {
         let role_id = path("role_id_file_path")?;
         let secret_id = path("secret_id_file_path")?;
         let Some(role_id) = role_id else {
-            return Err(section.error("role_id_file_path", "is needed"));
+            return Err(section.error("role_id_file_path", "is required"));
         };
         let removes = section.parse("remove_secret_id_file_after_reading", as_bool)?;
         let wrapping_path = section.parse("secret_id_response_wrapping_path", as_string)?;
         if let (Some(set), None) = (&wrapping_path, &secret_id) {
-            let problem = "needs secret_id_file_path: where is the wrapping token?";
+            let problem = "requires secret_id_file_path, the file that contains the wrapping token";
             let key = "secret_id_response_wrapping_path";
             return Err(section.error_at(set.origin.clone(), key, problem));
         }
@@ -100,7 +101,7 @@ impl Approle {
         };
         let mut secret_id = file.read().await?;
         if let Some(path) = &self.wrapping_path {
-            // It is opened once, and good for as many logins as the secret id in it.
+            // A wrapping token is single-use, so cache its secret ID for later logins.
             let known = (self.opened.as_ref()).filter(|(by, _)| by.expose() == secret_id.expose());
             secret_id = match known {
                 Some((_, known)) => known.clone(),
@@ -127,26 +128,26 @@ impl Approle {
     }
 }
 
-/// The secret id behind a wrapping token, if it was made where it should have been: whoever has put another one
-/// there would have the agent log in as somebody else.
+/// Unwraps a secret ID after checking the wrapping token's creation path. Otherwise an attacker
+/// could substitute a token and make the agent log in under another identity.
 async fn open(client: &Client, token: &Secret, path: &str) -> Result<Secret, String> {
-    let said = |what: &str, error| format!("the wrapped secret id can't be {what}: {error}");
+    let said = |what: &str, error| format!("failed to {what} the wrapped secret ID: {error}");
     let found = client.lookup_wrapped(token.clone()).await;
-    let found = found.map_err(|error| said("looked up", error))?;
+    let found = found.map_err(|error| said("look up", error))?;
     let made_at = found.creation_path.trim_matches('/');
     if made_at != path {
         return Err(format!(
-            "the wrapped secret id was made at {made_at:?} and not at {path:?}: it isn't opened. Somebody may have \
-             exchanged it"
+            "the wrapped secret ID was created at {made_at:?}, not at {path:?}, and was not \
+             unwrapped; it may have been tampered with"
         ));
     }
     let opened = client.open_wrapped(token.clone()).await;
-    let opened = opened.map_err(|error| said("opened", error))?;
+    let opened = opened.map_err(|error| said("unwrap", error))?;
     let data = Zeroizing::new(opened.data);
     let data: Result<serde_json::Value, _> = serde_json::from_slice(&data);
     let secret_id = data.ok().and_then(|data| {
         let secret_id = data.get("secret_id")?.as_str()?;
         Some(Secret::new(secret_id))
     });
-    secret_id.ok_or_else(|| "what was wrapped holds no secret id".to_owned())
+    secret_id.ok_or_else(|| "the wrapped response contains no secret ID".to_owned())
 }

@@ -1,4 +1,4 @@
-//! Logs in by keys of AWS, which sign who the agent is and aren't sent.
+//! AWS IAM login. The AWS credentials sign an identity request; the secret key is never sent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,64 +13,65 @@ use tokio::time::sleep;
 use super::{Proof, ROLE, text};
 use crate::wait::part;
 
-/// How often it is looked for other keys, as in Vault.
+/// Default interval for checking for new credentials, as in Vault.
 const POLL: Duration = Duration::from_secs(60);
 
-/// `method "aws"`.
+/// Keys of `method "aws"`.
 pub const AWS: Table = Table {
     stanza: "method \"aws\": config",
-    about: "Logs in as a user or role of AWS. Its keys are found as AWS's own tools find them: in the environment, in \
-            `~/.aws`, by the token of a web identity, from the pod, from the machine. They sign who the agent is, and \
-            aren't sent.",
+    about: "Logs in as an AWS IAM user or role. Credentials are found as the AWS tools find \
+         them: the environment, `~/.aws`, a web identity token, the container endpoint, then \
+         instance metadata. They sign an identity request; the secret key is never sent.",
     keys: &[
         key(
             "type",
             Takes::Text("`iam`"),
             needed,
-            "How it is proved who the agent is.",
+            "AWS authentication type.",
         ),
         ROLE,
         key(
             "region",
             TEXT,
             none,
-            "Whose STS the server asks, if it is that of a region (`sts_region`).",
+            "Region of the STS endpoint, if the server uses a regional one (`sts_region`).",
         ),
         key(
             "header_value",
             TEXT,
             none,
-            "What the server wants signed (`iam_server_id_header_value`).",
+            "Server ID header value that the server requires (`iam_server_id_header_value`).",
         ),
         key(
             "credential_poll_interval",
             Takes::Duration(SECOND, HOUR),
             || duration(POLL),
-            "How often other keys are looked for, with `enable_reauth_on_new_credentials`.",
+            "Interval for checking for new credentials, if \
+             `enable_reauth_on_new_credentials` is set.",
         ),
         key(
             "access_key",
             TEXT,
             none,
-            "The id of other keys than those that are found.",
+            "Access key ID to use instead of the discovered credentials.",
         ),
         key(
             "secret_key",
             TEXT,
             none,
-            "Their secret. Better leave it to where AWS's tools look.",
+            "Secret key for `access_key`. Prefer one of the standard AWS credential sources.",
         ),
         key(
             "session_token",
             TEXT,
             none,
-            "Their token, if they are temporary.",
+            "Session token, for temporary credentials.",
         ),
     ],
-    foreign: &[("nonce", Ignored("it is for type \"ec2\""))],
+    foreign: &[("nonce", Ignored("it applies only to type \"ec2\""))],
 };
 
-/// The settings, and the keys of the last login.
+/// AWS settings, and the credentials of the last login.
 #[derive(Clone)]
 pub struct Aws {
     role: String,
@@ -79,7 +80,7 @@ pub struct Aws {
     poll: Duration,
     given: Option<AwsKeys>,
     finder: Arc<KeyFinder>,
-    /// The id of the keys of the last login, which is no secret.
+    /// The access key ID of the last login. It is not a secret.
     known: Option<String>,
 }
 
@@ -92,7 +93,7 @@ impl std::fmt::Debug for Aws {
     }
 }
 
-/// What it remembers is no setting.
+/// Compares only the settings, not the cached state.
 impl PartialEq for Aws {
     fn eq(&self, other: &Self) -> bool {
         self.role == other.role
@@ -112,15 +113,15 @@ impl Aws {
         match kind {
             Some(kind) if kind.value == "iam" => {}
             Some(kind) if kind.value == "ec2" => {
-                let problem = "not supported: the server proves no machines by their documents. A machine with a role \
-                               logs in by type = \"iam\"";
+                let problem = "EC2 instance identity documents are not supported; use type = \"iam\" \
+                     with an instance role";
                 return Err(section.error_at(kind.origin, "type", problem));
             }
             Some(kind) => {
-                let problem = format!("{:?} is not \"iam\"", kind.value);
+                let problem = format!("must be \"iam\", not {:?}", kind.value);
                 return Err(section.error_at(kind.origin, "type", problem));
             }
-            None => return Err(section.error("type", "is needed: write type = \"iam\"")),
+            None => return Err(section.error("type", "is required: set type = \"iam\"")),
         }
         let role = text(&mut section, "role")?;
         let poll = section.duration("credential_poll_interval")?;
@@ -134,7 +135,7 @@ impl Aws {
         let given = match (id, secret) {
             (Some(id), Some(secret)) => Some(AwsKeys::new(&id, &secret, token.as_deref())),
             (None, None) if token.is_none() => None,
-            _ => return Err(section.error("access_key", "and secret_key go together")),
+            _ => return Err(section.error("access_key", "must be set together with secret_key")),
         };
         section.finish(warnings)?;
         Ok(Self {
@@ -158,7 +159,7 @@ impl Aws {
     pub(super) async fn prove(&mut self) -> Result<Proof, String> {
         let keys = self.keys().await?;
         let data = login(&keys, &self.role, &self.region, &self.header_value);
-        let data = data.map_err(|problem| format!("the login can't be signed: {problem}"))?;
+        let data = data.map_err(|problem| format!("failed to sign the login request: {problem}"))?;
         self.known = Some(keys.id);
         Ok(Proof::Login {
             path: "login".to_owned(),
@@ -166,7 +167,7 @@ impl Aws {
         })
     }
 
-    /// Comes when there are other keys than those of the last login.
+    /// Resolves when the credentials differ from those of the last login.
     pub(super) async fn changed(&self) {
         loop {
             sleep(self.poll + part(self.poll / 10)).await;
@@ -174,7 +175,7 @@ impl Aws {
                 Ok(keys) if Some(&keys.id) != self.known.as_ref() => return,
                 Ok(_) => {}
                 Err(problem) => {
-                    tracing::warn!(target: "tenure_agent::auth::handler", problem, "no keys of AWS are found: those of before stay");
+                    tracing::warn!(target: "tenure_agent::auth::handler", problem, "failed to find AWS credentials; keeping the current login");
                 }
             }
         }

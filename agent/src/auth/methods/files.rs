@@ -1,5 +1,5 @@
-//! Files that hold a secret: read within a bound, without the white space around it, and remembered for when
-//! the file is gone.
+//! Reads secrets from files. Reads are size-limited and trimmed of whitespace, and the last value
+//! is cached in case the file is deleted.
 
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -9,14 +9,14 @@ use zeroize::Zeroizing;
 
 use crate::limits::SECRET_FILE_BYTES_MAX;
 
-/// A file with a secret, and what was in it last.
+/// A file that holds a secret, and the last value read from it.
 #[derive(Clone, Debug)]
 pub(super) struct SecretFile {
     path: PathBuf,
     known: Option<Secret>,
 }
 
-/// What it remembers is no setting.
+/// Compares only the path, not the cached value.
 impl PartialEq for SecretFile {
     fn eq(&self, other: &Self) -> bool {
         self.path == other.path
@@ -30,11 +30,11 @@ impl SecretFile {
         Self { path, known: None }
     }
 
-    /// What it holds, or held when it was last there.
+    /// Returns the file's secret, or the cached one if the file cannot be read.
     pub(super) async fn read(&mut self) -> Result<Secret, String> {
         let path = self.path.clone();
         let read = tokio::task::spawn_blocking(move || read(&path)).await;
-        let problem = match read.unwrap_or_else(|_| Err("reading it broke off".to_owned())) {
+        let problem = match read.unwrap_or_else(|_| Err("the read was interrupted".to_owned())) {
             Ok(Some(secret)) => {
                 self.known = Some(secret.clone());
                 return Ok(secret);
@@ -46,20 +46,20 @@ impl SecretFile {
         self.known.clone().ok_or(problem)
     }
 
-    /// Removes it, for what it holds is remembered.
+    /// Deletes the file. Its secret stays cached.
     pub(super) async fn remove(&self) {
         match tokio::fs::remove_file(&self.path).await {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => {
                 let path = self.path.display();
-                tracing::warn!(target: "tenure_agent::auth::handler", %path, %error, "the secret can't be removed");
+                tracing::warn!(target: "tenure_agent::auth::handler", %path, %error, "failed to remove the secret file");
             }
         }
     }
 }
 
-/// Nothing, where there is no file or nothing in it.
+/// Reads a secret. Returns `None` if the file is missing or empty.
 pub(in crate::auth) fn read(path: &Path) -> Result<Option<Secret>, String> {
     let file = match std::fs::File::open(path) {
         Ok(file) => file,

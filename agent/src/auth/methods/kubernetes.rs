@@ -1,4 +1,4 @@
-//! Logs in as the service account of the pod that the agent runs in.
+//! Kubernetes login, with the service account token of the agent's pod.
 
 use std::path::PathBuf;
 
@@ -8,26 +8,26 @@ use tenure_edge::config::{ConfigError, Section, as_string};
 use super::files::SecretFile;
 use super::{Proof, ROLE, login, text};
 
-/// Where a pod has the token of its service account.
+/// Default path of a pod's service account token.
 const TOKEN_OF_POD: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
-/// `method "kubernetes"`.
+/// Keys of `method "kubernetes"`.
 pub const KUBERNETES: Table = Table {
     stanza: "method \"kubernetes\": config",
-    about: "Logs in as the service account of the pod.",
+    about: "Logs in with the pod's service account.",
     keys: &[
         ROLE,
         key(
             "token_path",
             PATH,
             || TOKEN_OF_POD.into(),
-            "The token of the service account. It is read for each login.",
+            "Path to the service account token. It is read for each login.",
         ),
     ],
     foreign: &[],
 };
 
-/// The settings, and what was read.
+/// Kubernetes settings and the cached token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kubernetes {
     role: String,

@@ -1,5 +1,5 @@
-//! The auth methods that an agent logs in by. Each reads its own settings, and says what proves who the agent
-//! is; it sends nothing itself but what it needs for that proof.
+//! The auto-auth methods. Each parses its own settings and produces login credentials. It makes
+//! requests only to obtain those credentials; the handler does the login.
 
 mod approle;
 mod aws;
@@ -20,7 +20,7 @@ use self::kubernetes::Kubernetes;
 use self::secret_file::{Github, Userpass};
 use self::token_file::TokenFile;
 
-/// The tables of all methods.
+/// The configuration tables of all methods.
 pub const TABLES: &[&Table] = &[
     &approle::APPROLE,
     &aws::AWS,
@@ -30,39 +30,39 @@ pub const TABLES: &[&Table] = &[
     &token_file::TOKEN_FILE,
 ];
 
-/// An auth method and its settings. It remembers what it has read, for files that are gone when it is needed again.
+/// An auth method and its settings. It caches what it reads, in case the file is later deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// The id of a role and a secret id.
+    /// A role ID and a secret ID.
     Approle(Approle),
-    /// A signature by the keys of AWS.
+    /// A request signed with AWS credentials.
     Aws(Aws),
-    /// The service account of a pod.
+    /// A pod's service account token.
     Kubernetes(Kubernetes),
-    /// A name and a password.
+    /// A username and password.
     Userpass(Userpass),
-    /// A personal token of GitHub.
+    /// A GitHub personal access token.
     Github(Github),
-    /// A token that somebody else has made.
+    /// An existing token.
     TokenFile(TokenFile),
 }
 
-/// What proves who the agent is.
+/// The credentials for a login.
 pub(crate) enum Proof {
-    /// It is written to this path below the mount: a JSON object.
+    /// A JSON body to write to `path`, relative to the mount.
     Login {
         path: String,
         data: Zeroizing<Vec<u8>>,
     },
-    /// There is a token already.
+    /// An existing token, which needs no login.
     Token(Secret),
 }
 
 impl Method {
-    /// Reads the stanza `config` of a method.
+    /// Parses a method's `config` stanza.
     ///
     /// # Errors
-    /// There is no such method, a key is unknown, or its value is no good.
+    /// The method is unknown, or a key is unknown or has an invalid value.
     pub fn read(
         kind: &str,
         of: &Section,
@@ -70,7 +70,7 @@ impl Method {
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
         let Some(config) = config else {
-            return Err(of.error("config", "is needed: what the method takes"));
+            return Err(of.error("config", "is required"));
         };
         match kind {
             "approle" => Approle::read(config, warnings).map(Self::Approle),
@@ -87,10 +87,10 @@ impl Method {
         }
     }
 
-    /// What proves who the agent is, now. `client` has no token.
+    /// Returns the current credentials. `client` has no token.
     ///
     /// # Errors
-    /// A file can't be read, or what is in it is no good. The text holds no secret.
+    /// A file is unreadable or invalid. The message contains no secret.
     pub(crate) async fn prove(&mut self, client: &Client) -> Result<Proof, String> {
         match self {
             Self::Approle(method) => method.prove(client).await,
@@ -102,7 +102,7 @@ impl Method {
         }
     }
 
-    /// Comes when there are other credentials than those of the last login.
+    /// Resolves when the credentials differ from those of the last login.
     pub(crate) async fn changed(&mut self) {
         match self {
             Self::Aws(method) => method.changed().await,
@@ -110,7 +110,7 @@ impl Method {
         }
     }
 
-    /// Tidies up after a login that was good.
+    /// Cleans up after a successful login.
     pub(crate) async fn accepted(&mut self) {
         match self {
             Self::Approle(method) => method.accepted().await,
@@ -120,24 +120,24 @@ impl Method {
     }
 }
 
-/// What is written to this path.
+/// Builds a login request for `path`.
 fn login(path: &str, fields: &[(&str, &str)]) -> Result<Proof, String> {
     let fields: std::collections::BTreeMap<_, _> = fields.iter().copied().collect();
     let data = serde_json::to_vec(&fields);
-    let data = data.map_err(|_| "what proves the agent can't be written as JSON")?;
+    let data = data.map_err(|_| "failed to encode the login credentials as JSON")?;
     Ok(Proof::Login {
         path: path.to_owned(),
         data: Zeroizing::new(data),
     })
 }
 
-/// A text that has to be there.
+/// Parses a required string.
 fn text(section: &mut Section, key: &str) -> Result<String, ConfigError> {
     match section.parse(key, as_string)? {
         Some(set) => Ok(set.value),
-        None => Err(section.error(key, "is needed")),
+        None => Err(section.error(key, "is required")),
     }
 }
 
 const ROLE: tenure_edge::config::keys::Key =
-    tenure_edge::config::keys::key("role", TEXT, needed, "The role to log in for.");
+    tenure_edge::config::keys::key("role", TEXT, needed, "Role to log in as.");

@@ -1,4 +1,4 @@
-//! Logs in by one secret in a file: the password of a user, or a personal token of GitHub.
+//! Logins that use one secret from a file: a userpass password or a GitHub personal access token.
 
 use std::path::PathBuf;
 
@@ -8,42 +8,43 @@ use tenure_edge::config::{ConfigError, Section};
 use super::files::SecretFile;
 use super::{Proof, login, text};
 
-/// `method "userpass"`.
+/// Keys of `method "userpass"`.
 pub const USERPASS: Table = Table {
     stanza: "method \"userpass\": config",
-    about: "Logs in by a name and a password that Tenure keeps. The keys are those of Vault's method \"ldap\".",
+    about: "Logs in with a username and password. The keys match those of Vault Agent's \
+         \"ldap\" method.",
     keys: &[
-        key("username", TEXT, needed, "The name."),
+        key("username", TEXT, needed, "Username."),
         key(
             "password_file_path",
             PATH,
             needed,
-            "A file with the password, without the white space around it.",
+            "Path to a file that contains the password. Surrounding whitespace is ignored.",
         ),
         key(
             "remove_password_after_reading",
             Takes::Flag,
             no,
-            "Whether the file is removed after a login that was good.",
+            "Remove the file after a successful login.",
         ),
     ],
     foreign: &[],
 };
 
-/// `method "github"`.
+/// Keys of `method "github"`.
 pub const GITHUB: Table = Table {
     stanza: "method \"github\": config",
-    about: "Logs in by a personal access token of GitHub.",
+    about: "Logs in with a GitHub personal access token.",
     keys: &[key(
         "token_file_path",
         PATH,
         needed,
-        "A file with the token. It is read for each login.",
+        "Path to a file that contains the token. It is read for each login.",
     )],
     foreign: &[],
 };
 
-/// The settings, and what was read.
+/// Userpass settings and the cached password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Userpass {
     name: String,
@@ -76,7 +77,7 @@ impl Userpass {
     }
 }
 
-/// The settings, and what was read.
+/// GitHub settings and the cached token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Github {
     token: SecretFile,

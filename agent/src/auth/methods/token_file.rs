@@ -1,4 +1,4 @@
-//! Takes a token that somebody else has made, and keeps it alive.
+//! Uses an existing token from a file instead of logging in.
 
 use std::path::PathBuf;
 
@@ -8,21 +8,22 @@ use tenure_edge::config::{ConfigError, Section};
 use super::files::SecretFile;
 use super::{Proof, text};
 
-/// `method "token_file"`.
+/// Keys of `method "token_file"`.
 pub const TOKEN_FILE: Table = Table {
     stanza: "method \"token_file\": config",
-    about: "Takes a token that somebody else has made, and keeps it alive. When it has ended the agent waits for \
-            another one in the file. To try things out: a service should prove who it is by another method.",
+    about: "Reads an existing token from a file and renews it. When the token expires or is \
+         revoked, the agent waits for a new one in the file. Intended for testing; services \
+         should use another method.",
     keys: &[key(
         "token_file_path",
         PATH,
         needed,
-        "A file with the token.",
+        "Path to a file that contains the token.",
     )],
     foreign: &[],
 };
 
-/// The settings, and what was read.
+/// The token file and its cached token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenFile {
     token: SecretFile,

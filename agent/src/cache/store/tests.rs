@@ -30,7 +30,8 @@ impl Bench {
         self.keys.of_request(&[name.as_bytes()])
     }
 
-    /// Keeps a lease, or with a dot in its name a token.
+    /// Caches a lease, or a token if `name` contains a dot. Returns the names of the evicted
+    /// entries.
     fn add(&mut self, name: &str, owner: Option<&str>) -> Vec<String> {
         let answer = Relayed {
             status: StatusCode::OK,
@@ -85,7 +86,7 @@ fn what_a_token_made_goes_with_it() {
     assert_eq!(gone, ["lease-a", "lease-b", "t.a", "t.b"]);
     assert!(bench.has("other") && !bench.has("lease-b"));
     assert_eq!(bench.store.size().0, 1);
-    // The token of the login itself isn't kept here, and what it made goes all the same.
+    // The auto-auth token is not in the store, but its entries are still removed with it.
     let auto = bench.holder("t.auto");
     assert_eq!(names(bench.store.remove_token(&auto)), ["other"]);
     assert_eq!(bench.store.size(), (0, 0));
@@ -110,7 +111,7 @@ fn who_was_asked_for_least_lately_goes_first() {
     bench.add("t.a", None);
     bench.add("old", None);
     bench.add("mine", Some("t.a"));
-    // That keeps the token, too.
+    // This also marks the owner token as used.
     assert!(bench.has("mine"));
     assert_eq!(bench.add("new", None), ["old"]);
     assert!(bench.has("t.a") && bench.has("new"));
@@ -128,10 +129,10 @@ fn what_is_over_is_not_found_and_a_renewal_counts() {
         .store
         .renewed(&key, bench.now + Duration::from_secs(60));
     assert!(bench.has("lease"));
-    // Nobody is given what lives for another second alone.
+    // An entry with one second left is not served.
     bench.now = start + Duration::from_secs(120);
     assert!(!bench.has("lease"));
-    // Nor if that is all that the last renewal gives.
+    // The same holds if the last renewal granted only one second.
     bench
         .store
         .renewed(&key, bench.now + Duration::from_secs(1));

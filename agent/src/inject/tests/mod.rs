@@ -1,4 +1,4 @@
-//! The webhook on what an API server sends (`review.json`: a pod of a Deployment), with changes here and there.
+//! Tests the webhook with variations of `review.json`, an admission request for a Deployment's pod.
 
 mod page;
 mod pods;
@@ -14,11 +14,11 @@ use super::{review, table};
 
 const REVIEW: &str = include_str!("review.json");
 
-/// A question about a pod.
+/// An admission request for a pod.
 struct Question(Value);
 
 impl Question {
-    /// The Deployment's pod, with these annotations beside its own. Null takes one away.
+    /// Returns the sample request with these annotations added. A null value removes one.
     fn with(annotations: &[(&str, Value)]) -> Self {
         let mut question = Self(serde_json::from_str(REVIEW).unwrap());
         for (name, value) in annotations {
@@ -71,7 +71,7 @@ impl Question {
 
 struct Answer {
     response: Value,
-    /// The pod as the API server makes it.
+    /// The pod after the patch is applied.
     pod: Value,
     is_changed: bool,
 }
@@ -81,7 +81,7 @@ impl Answer {
         self.response["warnings"].to_string()
     }
 
-    /// What is refused.
+    /// Asserts that the pod was rejected, and returns the message.
     fn refusal(&self) -> &str {
         assert_eq!(self.response["allowed"], false, "{}", self.response);
         assert!(!self.is_changed);
@@ -93,7 +93,7 @@ impl Answer {
         all.iter().find(|one| one["name"] == name).unwrap()
     }
 
-    /// The configuration that an agent of this pod runs by.
+    /// Returns the configuration of one of the pod's agents.
     fn config(&self, kind: &str, name: &str) -> Value {
         let environment = self.container(kind, name)["env"].as_array().unwrap();
         let config = environment.iter().find(|one| one["name"] == "VAULT_CONFIG");
@@ -102,7 +102,7 @@ impl Answer {
     }
 }
 
-/// As an injector is started: where the cluster is, and which image runs.
+/// Returns the minimal injector defaults: the cluster's address and the image.
 fn defaults() -> Defaults {
     let mut defaults = Defaults::default();
     for (annotation, value) in [
@@ -183,7 +183,7 @@ fn a_pod_gets_what_vaults_users_know() {
     assert_eq!(answer.config("initContainers", "vault-agent-init"), once);
 }
 
-/// Only pods that are being made, that ask for it, and that have none yet.
+/// Only new pods that request an agent and have none yet are modified.
 #[test]
 fn other_requests_change_nothing() {
     let operation = "/request/operation";
@@ -198,7 +198,7 @@ fn other_requests_change_nothing() {
             .set("/request/object", Value::Null),
         Question::with(&[]).set("/request/kind/kind", "PodTemplate".into()),
         Question::with(&[]).set("/request/object/metadata/annotations", Value::Null),
-        // What it says besides doesn't matter then.
+        // Without injection, invalid annotations are ignored.
         Question::with(&[
             ("agent-inject", Value::Null),
             ("agent-run-as-user", "x".into()),
@@ -208,10 +208,10 @@ fn other_requests_change_nothing() {
         assert!(!answer.is_changed, "{}", question.0);
         assert_eq!(answer.response["allowed"], true, "{}", question.0);
     }
-    // The API server asks again when another webhook has changed the pod.
+    // The API server calls the webhook again after another webhook has changed the pod.
     let again = Question::with(&[]).set("/request/object", Question::with(&[]).ask().pod);
     assert!(!again.ask().is_changed);
-    // Nothing is done besides the answer, so that a dry run is answered like any other.
+    // The webhook has no side effects, so a dry run gets the same response.
     let dry = Question::with(&[])
         .set("/request/dryRun", true.into())
         .ask();
@@ -227,7 +227,7 @@ fn any_prefix_will_do_and_two_must_agree() {
     assert!(Question::with(&[(own, "shop".into())]).ask().is_changed);
     let answer = Question::with(&[(own, "other".into())]).ask();
     assert!(
-        answer.refusal().contains("role: says something else than"),
+        answer.refusal().contains("role: conflicts with"),
         "{}",
         answer.refusal()
     );

@@ -1,4 +1,4 @@
-//! The table in `docs/agent-kubernetes.md`, made from the list of annotations. `make docs` writes it anew.
+//! Checks the annotation table in `docs/agent-kubernetes.md`. `make docs` regenerates it.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -12,8 +12,8 @@ const BEGIN: &str = "<!-- made from the list of annotations by `make docs` -->\n
 
 #[test]
 fn every_annotation_is_documented() {
-    let mut table = String::from("\n| annotation | default | |\n|---|---|---|\n");
-    let mut foreign = String::from("\n| annotation | |\n|---|---|\n");
+    let mut table = String::from("\n| Annotation | Default | Description |\n|---|---|---|\n");
+    let mut foreign = String::from("\n| Annotation | Behavior |\n|---|---|\n");
     for one in ALL {
         let name = match one.form {
             Form::One => format!("`{}`", one.name),
@@ -32,7 +32,7 @@ fn every_annotation_is_documented() {
             Some(Foreign::RefusedUnless(good, why)) => {
                 writeln!(
                     foreign,
-                    "| {name} | Refused unless it is `{good}`: {why}. |"
+                    "| {name} | Rejected unless it is `{good}`: {why}. |"
                 )
             }
             None => {
@@ -50,7 +50,8 @@ fn every_annotation_is_documented() {
     let kept = fs::read_to_string(&page).unwrap();
     let (before, _) = kept.split_once(BEGIN).unwrap();
     let wanted = format!(
-        "{before}{BEGIN}{table}\nWhat Vault's injector knows, and this one has no use for:\n{foreign}"
+        "{before}{BEGIN}{table}\nTenure does not support these annotations of Vault's \
+         injector:\n{foreign}"
     );
     if env::var_os(WRITE).is_some() {
         fs::write(&page, &wanted).unwrap();
@@ -58,6 +59,6 @@ fn every_annotation_is_documented() {
     let kept = fs::read_to_string(&page).unwrap();
     assert!(
         kept == wanted,
-        "docs/agent-kubernetes.md is old: run `make docs`"
+        "docs/agent-kubernetes.md is out of date: run `make docs`"
     );
 }

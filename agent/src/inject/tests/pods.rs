@@ -1,5 +1,5 @@
-//! Pods as the API server makes them, kept in `pods/`: `.ci/kubernetes-validate` holds them against the
-//! schemas of Kubernetes. `make docs` writes them anew.
+//! Golden tests of injected pods, stored in `pods/`. `.ci/kubernetes-validate` checks those files
+//! against the Kubernetes schemas, and `make docs` regenerates them.
 
 use std::path::Path;
 use std::{env, fs};
@@ -24,10 +24,10 @@ fn keep(name: &str, answer: &Answer) {
         fs::write(&file, &pod).unwrap();
     }
     let kept = fs::read_to_string(&file).unwrap_or_default();
-    assert!(kept == pod, "{} is old: run `make docs`", file.display());
+    assert!(kept == pod, "{} is out of date: run `make docs`", file.display());
 }
 
-/// The agent understands what it is given: no key is unknown to it, and none does nothing.
+/// Asserts that the agent loads its generated configuration without errors or warnings.
 fn is_understood(answer: &Answer) {
     for (kind, name) in [
         ("initContainers", "vault-agent-init"),
@@ -75,7 +75,7 @@ fn a_pod_that_says_little() {
     keep("deployment", &answer);
 }
 
-/// Nearly all annotations at once.
+/// Uses nearly all annotations at once.
 #[test]
 fn a_pod_that_says_much() {
     let patch = r#"[{"op":"add","path":"/env/-","value":{"name":"TZ","value":"UTC"}}]"#;
@@ -191,7 +191,7 @@ fn a_pod_that_says_much() {
     );
 }
 
-/// A job without a service account of its own in its containers: the agent alone has a token.
+/// A job whose containers have no service account token. Only the agent gets one.
 #[test]
 fn a_job_whose_containers_have_no_account() {
     let mut question = Question::with(&[
@@ -227,7 +227,7 @@ fn a_job_whose_containers_have_no_account() {
     );
 }
 
-/// A configuration of one's own, and a login to AWS by the pod's role.
+/// A custom ConfigMap, with an AWS login through the pod's IAM role.
 #[test]
 fn a_pod_with_its_own_configuration() {
     let mut question = Question::with(&[

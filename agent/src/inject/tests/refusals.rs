@@ -1,4 +1,4 @@
-//! What can't be done is refused with the name of the annotation, and nothing that is sent ends the webhook.
+//! Checks that rejections name the invalid annotation, and that no input crashes the webhook.
 
 use serde_json::{Value, json};
 
@@ -19,16 +19,16 @@ fn refusals_name_the_annotation() {
         (
             "role",
             Value::Null,
-            "is needed: what does the pod log in for?",
+            "is required for the kubernetes auth method",
         ),
-        ("role", json!(7), "is no text"),
+        ("role", json!(7), "is not a string"),
         (
             "tls-skip-verify",
             json!("true"),
-            "whoever answers would be given the token",
+            "could send the token to any server",
         ),
-        ("namespace", json!("team-a"), "there are no namespaces"),
-        ("agent-run-as-user", json!("root"), "is not a whole number"),
+        ("namespace", json!("team-a"), "namespaces are not supported"),
+        ("agent-run-as-user", json!("root"), "is not a non-negative integer"),
         ("agent-limits-mem", json!("64 MB"), "is not a quantity"),
         ("agent-limits-cpu", json!("-1"), "is not a quantity"),
         ("auth-min-backoff", json!("soon"), "is not a duration"),
@@ -40,17 +40,17 @@ fn refusals_name_the_annotation() {
         (
             "agent-inject-containers",
             json!("orders, web"),
-            "there is no container \"web\"",
+            "the pod has no container \"web\"",
         ),
         (
             "agent-copy-volume-mounts",
             json!("web"),
-            "there is no container \"web\"",
+            "the pod has no container \"web\"",
         ),
         (
             "agent-inject-file-db",
             json!("../token"),
-            "leads out of /vault/secrets",
+            "escapes /vault/secrets",
         ),
         (
             "agent-inject-perms-db",
@@ -65,29 +65,29 @@ fn refusals_name_the_annotation() {
         (
             "agent-inject-secret-DB",
             json!("kv/db"),
-            "writes /vault/secrets/db, as that of DB does",
+            "writes to /vault/secrets/db, which secret DB also uses",
         ),
         (
             "secret-volume-path",
             json!("secrets"),
-            "is no folder such as",
+            "is not a valid absolute directory",
         ),
         (
             "secret-volume-path",
             json!("/data/"),
-            "container \"orders\" has something else at \"/data\"",
+            "container \"orders\" already has a volume mounted at \"/data\"",
         ),
         (
             "agent-service-account-token-volume-name",
             json!("none"),
-            "there is no volume \"none\"",
+            "the pod has no volume \"none\"",
         ),
         (
             "agent-service-account-token-volume-name",
             json!("data"),
-            "has no token of a service account",
+            "has no service account token",
         ),
-        ("agent-json-patch", json!("{}"), "is no JSON patch"),
+        ("agent-json-patch", json!("{}"), "is not a valid JSON patch"),
         (
             "agent-json-patch",
             json!("[{\"op\":\"remove\",\"path\":\"/none\"}]"),
@@ -98,18 +98,18 @@ fn refusals_name_the_annotation() {
             json!("[{\"op\":\"copy\",\"from\":\"\",\"path\":\"/a\"}]"),
             "add, replace",
         ),
-        ("agent-json-patch", json!(deep), "16 names deep"),
-        ("agent-init-json-patch", json!(many), "100 steps at most"),
+        ("agent-json-patch", json!(deep), "at most 16 segments"),
+        ("agent-init-json-patch", json!(many), "at most 100 operations"),
         (
             "template-lease-renewal-threshold",
             json!("90"),
-            "is not a part such as 0.9",
+            "is not a fraction such as 0.9",
         ),
     ] {
         let answer = Question::with(&[(name, value.clone())]).ask();
         let refusal = answer.refusal();
         let says = refusal.starts_with(&format!("annotation vault.hashicorp.com/{name}"));
-        // Of two that write one file, the second is named.
+        // If two secrets have the same file, the error names the second.
         assert!(says || name.ends_with("DB"), "{name}: {refusal}");
         assert!(refusal.contains(problem), "{name}={value}: {refusal}");
     }
@@ -117,7 +117,7 @@ fn refusals_name_the_annotation() {
         .set("/request/namespace", "kube-system".into())
         .ask();
     assert!(
-        system.refusal().contains("pods of kube-system"),
+        system.refusal().contains("not allowed in namespace kube-system"),
         "{}",
         system.refusal()
     );
@@ -129,7 +129,7 @@ fn refusals_name_the_annotation() {
         Question::with(&both)
             .ask()
             .refusal()
-            .contains("leaves no agent")
+            .contains("cannot be true when agent-pre-populate is false")
     );
     let quit = [
         ("agent-enable-quit", "true".into()),
@@ -139,7 +139,7 @@ fn refusals_name_the_annotation() {
         Question::with(&quit)
             .ask()
             .refusal()
-            .contains("70000 is no port")
+            .contains("70000 is not a valid port")
     );
 }
 
@@ -149,15 +149,15 @@ fn what_does_nothing_is_a_warning() {
         (
             "agent-injekt-secret-db",
             "x",
-            "agent-injekt-secret-db is not known",
+            "agent-injekt-secret-db is unknown",
         ),
         ("agent-inject-template-bd", "x", "\"warnings\""),
         (
             "agent-inject-file-bd",
             "x",
-            "no agent-inject-secret-bd says what to write",
+            "no matching agent-inject-secret-bd",
         ),
-        ("go-max-procs", "2", "no program in Go"),
+        ("go-max-procs", "2", "not a Go program"),
         (
             "agent-telemetry-disable_hostname",
             "true",
@@ -191,21 +191,21 @@ fn what_does_nothing_is_a_warning() {
 #[test]
 fn what_is_no_question_is_an_error() {
     for (body, problem) in [
-        ("", "no AdmissionReview"),
-        ("[]", "no AdmissionReview"),
+        ("", "invalid AdmissionReview"),
+        ("[]", "invalid AdmissionReview"),
         ("{\"kind\":\"AdmissionReview\"}", "apiVersion"),
         (
             &REVIEW.replace("admission.k8s.io/v1", "admission.k8s.io/v1beta1"),
             "v1beta1",
         ),
-        (&"[".repeat(1 << 20), "no AdmissionReview"),
+        (&"[".repeat(1 << 20), "invalid AdmissionReview"),
     ] {
         let error = review(body.as_bytes(), &defaults()).unwrap_err();
         assert!(error.contains(problem), "{error}");
     }
 }
 
-/// Every place of the question in turn holds something else: no answer is a panic.
+/// Replaces each value in the request with values of other types. None may cause a panic.
 #[test]
 fn no_shape_of_a_pod_ends_the_webhook() {
     let whole: Value = serde_json::from_str(REVIEW).unwrap();
