@@ -68,6 +68,18 @@ impl Marker {
     /// alone cannot cause.
     pub fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
+        let damaged = |problem: &str| {
+            let message = format!(
+                "the log marker {} is {problem}, so the Raft log cannot be verified. Move the \
+                 data directory aside and join the cluster as a new node, or restore a snapshot \
+                 if this is the only node",
+                path.display()
+            );
+            io::Error::new(io::ErrorKind::InvalidData, message)
+        };
+        if file.metadata()?.len() < SLOT_STRIDE_BYTES + SLOT_BYTES as u64 {
+            return Err(damaged("empty or truncated"));
+        }
         let mut newest: Option<(u64, Mark)> = None;
         for slot in 0..2 {
             let mut bytes = [0; SLOT_BYTES];
@@ -79,10 +91,7 @@ impl Marker {
             }
         }
         let Some((sequence, mark)) = newest else {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "both slots are corrupt",
-            ));
+            return Err(damaged("corrupt in both slots"));
         };
         Ok(Self {
             file,
@@ -240,5 +249,19 @@ mod tests {
                 .unwrap();
         }
         assert!(Marker::open(&path).is_err());
+    }
+
+    #[test]
+    fn truncated_marker_error_names_the_file_and_the_remedy() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("marker");
+        let marker = Marker::create(&path).unwrap();
+        for length in [SLOT_STRIDE_BYTES + 1, 0] {
+            marker.file.set_len(length).unwrap();
+            let error = Marker::open(&path).err().unwrap().to_string();
+            assert!(error.contains(path.to_str().unwrap()), "{error}");
+            assert!(error.contains("empty or truncated"), "{error}");
+            assert!(error.contains("join the cluster as a new node"), "{error}");
+        }
     }
 }

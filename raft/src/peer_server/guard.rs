@@ -110,7 +110,9 @@ impl GuardLayer {
 
     fn check(&self, request: &Request<Body>) -> Result<(PeerKey, Option<PeerIdentity>), Status> {
         let Some(PeerCaller { key, .. }) = request.extensions().get::<PeerCaller>() else {
-            return Err(Status::unauthenticated("the connection has no authenticated key"));
+            return Err(Status::unauthenticated(
+                "the connection has no authenticated key",
+            ));
         };
         let headers = MetadataMap::from_headers(request.headers().clone());
         check_format(&headers)?;
@@ -133,7 +135,13 @@ impl GuardLayer {
     /// whose log ends before the removal. A caller without the cluster ID was never a member and
     /// learns nothing.
     fn refuse_stranger(&self, headers: &MetadataMap) -> Status {
-        let mut refusal = Status::permission_denied("this key belongs to no member of the cluster");
+        // The leader starts replicating to a new node before that node has its join response. The
+        // leader logs this error, so it must not suggest that a key is wrong.
+        let message = match self.handler.cluster_id() {
+            None => "the target node has not joined a cluster yet; this is normal during a join",
+            Some(_) => "the caller's key is not in the cluster membership known to the target node",
+        };
+        let mut refusal = Status::permission_denied(message);
         if self.check_cluster(headers).is_ok() && self.handler.leads_quorum() {
             let yes = AsciiMetadataValue::from_static("yes");
             refusal.metadata_mut().insert(REMOVED_HEADER, yes);
@@ -143,7 +151,9 @@ impl GuardLayer {
 
     fn check_cluster(&self, headers: &MetadataMap) -> Result<(), Status> {
         let Some(own) = self.handler.cluster_id() else {
-            return Err(Status::unavailable("this node does not belong to a cluster yet"));
+            return Err(Status::unavailable(
+                "this node does not belong to a cluster yet",
+            ));
         };
         let theirs = headers
             .get_bin(CLUSTER_HEADER)
@@ -153,9 +163,7 @@ impl GuardLayer {
             Some(_) => Err(Status::failed_precondition(
                 "the caller belongs to another cluster",
             )),
-            None => Err(Status::failed_precondition(
-                "the request has no cluster ID",
-            )),
+            None => Err(Status::failed_precondition("the request has no cluster ID")),
         }
     }
 }
