@@ -1,4 +1,4 @@
-//! The agent's lifetimes against a server that does what its script says.
+//! Tests `Lifetimes` against a scripted fake server.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -30,10 +30,13 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    assert!(timeout(SOON, waiting).await.is_ok(), "never: {what}");
+    assert!(
+        timeout(SOON, waiting).await.is_ok(),
+        "timed out waiting until {what}"
+    );
 }
 
-/// A message that shows all up to a revision.
+/// Returns a watch response with no events, at `revision`.
 fn shown(revision: u64) -> v1::WatchResponse {
     v1::WatchResponse {
         revision,
@@ -60,10 +63,9 @@ async fn next_end(lifetimes: &Lifetimes) -> (Renewable, String) {
     timeout(SOON, reading).await.unwrap()
 }
 
-/// With another token a watch begins anew behind what it has shown; where events are gone it begins now, and
-/// all leases are looked up again. What it tells of is kept no longer, a token's leases with it.
-///
-/// Planted bugs: a watch that begins anew from now on; leases that aren't looked up after a gap. Both caught.
+/// Adding a token restarts the watch from its last revision. If those events were compacted, it
+/// restarts from the present and rechecks all leases. Revoked leases and tokens are dropped, and a
+/// token's leases with it.
 #[tokio::test]
 async fn nothing_is_missed_when_watches_begin_anew() {
     let server = Fake::new().serve().await;
@@ -105,7 +107,7 @@ async fn nothing_is_missed_when_watches_begin_anew() {
             .filter(|renewed| *renewed == id)
             .count()
     };
-    until("they are looked up", || {
+    until("both leases are renewed", || {
         renewed("one") == 1 && renewed("two") == 1
     })
     .await;
@@ -123,7 +125,10 @@ async fn nothing_is_missed_when_watches_begin_anew() {
     let wanted = [("one", "REVOKED"), ("three", "INVALID_TOKEN")];
     let wanted = wanted.map(|(id, reason)| (Renewable::Lease(id.into()), reason.to_owned()));
     assert_eq!(others, wanted);
-    until("it is looked up after the gap", || renewed("two") == 2).await;
+    until("the lease is rechecked after the gap", || {
+        renewed("two") == 2
+    })
+    .await;
     {
         let state = fake.state();
         assert_eq!(state.watched_from[..3], [None, Some(8), None]);
@@ -134,7 +139,8 @@ async fn nothing_is_missed_when_watches_begin_anew() {
     assert!(!shown.contains("hvs.") && !shown.contains(ROOT), "{shown}");
 }
 
-/// Without a login, too, streams go by the client that is there now: its certificates or its address may be others.
+/// Even without a session, streams must use the newest client, whose certificates or address may
+/// differ.
 #[tokio::test]
 async fn watches_move_to_the_newest_client() {
     let (old, new) = (Fake::new().serve().await, Fake::new().serve().await);
@@ -150,7 +156,7 @@ async fn watches_move_to_the_newest_client() {
     let lifetimes = Lifetimes::new(clients, sessions);
     (lifetimes.keep_token(&Secret::new("hvs.a"), "a", given())).unwrap();
     let watches = |fake: &Fake| fake.state().watched_tokens.len();
-    until("it is watched", || watches(&old.fake) > 0).await;
+    until("the old server has a watch", || watches(&old.fake) > 0).await;
     newest.send_replace(client(new.url()));
-    until("it is watched there", || watches(&new.fake) > 0).await;
+    until("the new server has a watch", || watches(&new.fake) > 0).await;
 }

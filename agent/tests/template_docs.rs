@@ -1,5 +1,5 @@
-//! The functions in `docs/agent-templates.md`, made from the list in the code. The test fails when they aren't what
-//! that says; `make docs` writes them anew.
+//! Checks that the function reference in `docs/agent-templates.md` matches the code. `make docs`
+//! regenerates it.
 
 #![allow(clippy::unwrap_used)]
 
@@ -16,16 +16,21 @@ const HEAD: &str = "\n## Functions\n";
 fn the_page_lists_all_functions() {
     let mut functions = String::from(HEAD);
     functions.push_str(
-        "\nBeside those of Go's text/template. What comes through a pipe is the last value of a function.\n",
+        "\nThese functions are available in addition to those of Go's text/template. A \
+         piped value is passed as the last argument.\n",
     );
     for (title, group) in GROUPS {
-        write!(functions, "\n### {title}\n\n| function | |\n|---|---|\n").unwrap();
+        write!(
+            functions,
+            "\n### {title}\n\n| Function | Description |\n|---|---|\n"
+        )
+        .unwrap();
         for one in *group {
             let about = one.about.replace('|', "\\|");
             writeln!(functions, "| `{}` | {about} |", one.name).unwrap();
         }
     }
-    functions.push_str("\n### Not offered\n\n| function | why |\n|---|---|\n");
+    functions.push_str("\n### Unsupported functions\n\n| Function | Reason |\n|---|---|\n");
     for (names, why) in REFUSED {
         writeln!(functions, "| `{}` | {why} |", names.join("`, `")).unwrap();
     }
@@ -37,7 +42,7 @@ fn the_page_lists_all_functions() {
     } else {
         assert!(
             kept == functions,
-            "docs/agent-templates.md is old: run `make docs`"
+            "docs/agent-templates.md is out of date: run `make docs`"
         );
     }
 }

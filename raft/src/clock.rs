@@ -368,7 +368,11 @@ mod tests {
             fake.boot.store(7, Ordering::Relaxed);
             clock.observe(&[wall; 3], 3);
             assert_eq!(clock.now_ms(), T + 7, "another node may lead");
-            assert_eq!(clock.ahead_ms(), 0, "downtime must not count as a clock offset");
+            assert_eq!(
+                clock.ahead_ms(),
+                0,
+                "downtime must not count as a clock offset"
+            );
             clock.lead(ahead);
             assert_eq!(clock.now_ms(), T + 7, "no majority is known yet");
             assert!(!clock.is_known());

@@ -156,7 +156,8 @@ impl NodeKey {
         let Some(leaf) = chain.first() else {
             return Err("no certificate found".into());
         };
-        let public_key = tls::public_key_of(leaf).map_err(|e| format!("invalid certificate: {e}"))?;
+        let public_key =
+            tls::public_key_of(leaf).map_err(|e| format!("invalid certificate: {e}"))?;
         let certified = CertifiedKey::new(chain, parse_key(key_pem)?);
         certified
             .keys_match()
@@ -322,8 +323,8 @@ fn self_signed(key_path: &Path, key_pem: &str) -> Result<String, IdentityError> 
 }
 
 fn parse_key(pem: &[u8]) -> Result<Arc<dyn rustls::sign::SigningKey>, String> {
-    let der = PrivateKeyDer::from_pem_slice(pem)
-        .map_err(|_| "no PEM private key found".to_owned())?;
+    let der =
+        PrivateKeyDer::from_pem_slice(pem).map_err(|_| "no PEM private key found".to_owned())?;
     let provider: CryptoProvider = aws_lc_rs::default_provider();
     provider
         .key_provider
@@ -395,7 +396,10 @@ mod tests {
         )
         .unwrap();
         let error = NodeKey::load_or_create(a.path()).unwrap_err();
-        assert!(error.to_string().contains("does not match the private key"), "{error}");
+        assert!(
+            error.to_string().contains("does not match the private key"),
+            "{error}"
+        );
     }
 
     #[test]

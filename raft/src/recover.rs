@@ -186,7 +186,8 @@ impl Survivor {
         let first_revision = batch::after_gap(self.revision);
         let command = wire::Command {
             format: FORMAT,
-            first_revision: first_revision.ok_or_else(|| io::Error::other("failed to generate random bytes"))?,
+            first_revision: first_revision
+                .ok_or_else(|| io::Error::other("failed to generate random bytes"))?,
             transactions: vec![batch::encode(marks)],
             time_ms: self.last_write_ms.unwrap_or(0),
             time_ahead_ms: self.time_ahead_ms,

@@ -89,7 +89,10 @@ pub const METHOD: Table = Table {
     ],
     foreign: &[(
         "namespace",
-        RefusedUnless("root", "namespaces are not supported; only the root namespace exists"),
+        RefusedUnless(
+            "root",
+            "namespaces are not supported; only the root namespace exists",
+        ),
     )],
 };
 
@@ -174,7 +177,11 @@ impl MethodConfig {
         let max_backoff = max_backoff.map_or(MAX_BACKOFF.max(min_backoff), |set| set.value);
         if max_backoff < min_backoff {
             let origin = max_backoff_at.unwrap_or_else(|| section.origin());
-            return Err(section.error_at(origin, "max_backoff", "must not be less than min_backoff"));
+            return Err(section.error_at(
+                origin,
+                "max_backoff",
+                "must not be less than min_backoff",
+            ));
         }
         section.finish(warnings)?;
         Ok(Self {

@@ -221,7 +221,10 @@ impl Handler {
             let client = match self.renew(&session, &mut ends).await {
                 Held::Over(old) => return Some(old),
                 Held::Gone(reason) => {
-                    tracing::warn!(reason, "the token has expired or was revoked, re-authenticating");
+                    tracing::warn!(
+                        reason,
+                        "the token has expired or was revoked, re-authenticating"
+                    );
                     // Stop other tasks from using it.
                     self.sessions.send_replace(None);
                     return None;

@@ -42,7 +42,11 @@ impl CacheMetrics {
             );
             let entries = cache.entries.clone();
             registry.register("agent_cache_entries", "Number of cached responses", entries);
-            registry.register("agent_cache_bytes", "Total size of cached responses in bytes", cache.bytes.clone());
+            registry.register(
+                "agent_cache_bytes",
+                "Total size of cached responses in bytes",
+                cache.bytes.clone(),
+            );
         });
         cache
     }

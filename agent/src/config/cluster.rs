@@ -13,7 +13,8 @@ use super::options::{Options, of_env};
 use super::{keys, take};
 use crate::limits::CLUSTER_CALL_MS_MAX;
 
-const NO_SKIPPING: &str = "certificate verification cannot be disabled; set ca_cert to the CA certificate instead";
+const NO_SKIPPING: &str =
+    "certificate verification cannot be disabled; set ca_cert to the CA certificate instead";
 
 /// How the agent connects to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

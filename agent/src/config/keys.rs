@@ -160,7 +160,12 @@ pub const CLUSTER: Table = Table {
             none,
             "PEM client certificate for mutual TLS.",
         ),
-        key("client_key", PATH, none, "PEM private key of the client certificate."),
+        key(
+            "client_key",
+            PATH,
+            none,
+            "PEM private key of the client certificate.",
+        ),
         key(
             "tls_server_name",
             TEXT,
@@ -177,14 +182,19 @@ pub const CLUSTER: Table = Table {
     foreign: &[
         (
             "tls_skip_verify",
-            RefusedUnlessFalse("certificate verification cannot be disabled; set ca_cert to the CA \
-                 certificate instead"),
+            RefusedUnlessFalse(
+                "certificate verification cannot be disabled; set ca_cert to the CA \
+                 certificate instead",
+            ),
         ),
         (
             "namespace",
             Ignored("namespaces are not supported; only the root namespace exists"),
         ),
-        ("tls_min_version", Ignored("TLS 1.2 and 1.3 are always supported")),
+        (
+            "tls_min_version",
+            Ignored("TLS 1.2 and 1.3 are always supported"),
+        ),
     ],
 };
 
@@ -199,5 +209,8 @@ pub const RETRY: Table = Table {
         "A negative value disables retries. With any other value, a call is retried on each \
          server in turn until its deadline, unless it could be executed twice.",
     )],
-    foreign: &[("backoff", Ignored("the backoff is fixed, and grows from 25 ms to 1 s"))],
+    foreign: &[(
+        "backoff",
+        Ignored("the backoff is fixed, and grows from 25 ms to 1 s"),
+    )],
 };

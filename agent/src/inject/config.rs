@@ -39,7 +39,11 @@ pub(super) fn write(
     if role == Role::Sidecar && (cache || quit) {
         let port = annotations.count(&table::CACHE_PORT);
         if !(1..=u32::from(u16::MAX)).contains(&port) {
-            return Err(annotations.refuse(&table::CACHE_PORT, None, format!("{port} is not a valid port")));
+            return Err(annotations.refuse(
+                &table::CACHE_PORT,
+                None,
+                format!("{port} is not a valid port"),
+            ));
         }
         let address = format!("127.0.0.1:{port}");
         let mut listener = json!({ "type": "tcp", "address": address, "tls_disable": true });

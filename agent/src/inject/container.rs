@@ -238,8 +238,8 @@ fn patched(
         return Ok(container);
     };
     let refuse = |problem: String| annotations.refuse(annotation, None, problem);
-    let patch: Patch =
-        serde_json::from_str(text).map_err(|error| refuse(format!("is not a valid JSON patch: {error}")))?;
+    let patch: Patch = serde_json::from_str(text)
+        .map_err(|error| refuse(format!("is not a valid JSON patch: {error}")))?;
     let is_bounded = |step: &PatchOperation| match step {
         PatchOperation::Copy(_) | PatchOperation::Move(_) => false,
         _ => step.path().count() <= CONTAINER_PATCH_DEPTH_MAX,

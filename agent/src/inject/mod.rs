@@ -68,11 +68,13 @@ struct Kind {
 /// # Errors
 /// The body is not a supported `AdmissionReview`.
 pub fn review(body: &[u8], defaults: &Defaults) -> Result<Value, String> {
-    let review: Review =
-        serde_json::from_slice(body).map_err(|error| format!("invalid AdmissionReview: {error}"))?;
+    let review: Review = serde_json::from_slice(body)
+        .map_err(|error| format!("invalid AdmissionReview: {error}"))?;
     if review.api_version != API_VERSION {
         let version = review.api_version;
-        return Err(format!("unsupported apiVersion {version:?}; expected {API_VERSION}"));
+        return Err(format!(
+            "unsupported apiVersion {version:?}; expected {API_VERSION}"
+        ));
     }
     let request = review.request;
     let mut warnings = Vec::new();
@@ -122,7 +124,10 @@ fn patch(
     }
     let annotations = Annotations::read(annotations, defaults, warnings)?;
     if SYSTEM.contains(&request.namespace.as_str()) {
-        let problem = format!("injection is not allowed in namespace {}", request.namespace);
+        let problem = format!(
+            "injection is not allowed in namespace {}",
+            request.namespace
+        );
         return Err(annotations.refuse(&table::INJECT, None, problem));
     }
     let changed = pod::inject(pod, &annotations, warnings)?;

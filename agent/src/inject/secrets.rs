@@ -45,7 +45,10 @@ pub(super) fn read<'a>(
     for (name, source) in names {
         let file = SecretFile::read(annotations, name)?;
         if let Some(other) = files.iter().find(|other| other.path == file.path) {
-            let problem = format!("writes to {}, which secret {} also uses", file.path, other.name);
+            let problem = format!(
+                "writes to {}, which secret {} also uses",
+                file.path, other.name
+            );
             return Err(annotations.refuse(source, Some(name), problem));
         }
         files.push(file);
@@ -132,7 +135,8 @@ pub(super) fn folder<'a>(
     match is_good {
         true => Ok(trimmed),
         false => {
-            let problem = format!("{folder:?} is not a valid absolute directory, such as /vault/secrets");
+            let problem =
+                format!("{folder:?} is not a valid absolute directory, such as /vault/secrets");
             Err(annotations.refuse(annotation, name, problem))
         }
     }

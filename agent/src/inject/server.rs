@@ -72,7 +72,8 @@ pub enum InjectorError {
 /// See [`InjectorError`].
 pub fn serve(options: InjectorOptions) -> Result<(), InjectorError> {
     let io = |what| move |source| InjectorError::Io { what, source };
-    let runtime = tokio::runtime::Runtime::new().map_err(io("failed to start the async runtime"))?;
+    let runtime =
+        tokio::runtime::Runtime::new().map_err(io("failed to start the async runtime"))?;
     runtime.block_on(async {
         let metrics = Arc::new(Metrics::new());
         let logs = install_logs(options.log, &metrics).map_err(io("failed to set up logging"))?;

@@ -85,7 +85,9 @@ impl<'a> Annotations<'a> {
                 annotation: full.clone(),
                 problem,
             };
-            let value = value.as_str().ok_or_else(|| refusal("is not a string".into()))?;
+            let value = value
+                .as_str()
+                .ok_or_else(|| refusal("is not a string".into()))?;
             let Some((annotation, part)) = Annotation::find(name) else {
                 warnings.push(format!("annotation {full} is unknown and is ignored"));
                 continue;

@@ -102,9 +102,7 @@ impl OneWatch {
                         self.parts.roster.mark(named, false);
                     }
                     if is_compacted {
-                        tracing::warn!(
-                            "lease events may have been missed; rechecking all leases"
-                        );
+                        tracing::warn!("lease events may have been missed; rechecking all leases");
                     } else {
                         tracing::warn!(%error, "failed to watch tokens and leases; retrying");
                         sleep(Duration::from_millis(LIFETIMES_WATCH_RETRY_MS)).await;

@@ -65,8 +65,9 @@ fn done() -> Relayed {
 }
 
 fn wish(body: &[u8]) -> Result<Clear, String> {
-    let wish: Wish = serde_json::from_slice(body)
-        .map_err(|_| "the body must be a JSON object with the string fields type and value".to_owned())?;
+    let wish: Wish = serde_json::from_slice(body).map_err(|_| {
+        "the body must be a JSON object with the string fields type and value".to_owned()
+    })?;
     let kind = wish.kind.as_str();
     let is_secret = matches!(kind, "token" | "token_accessor");
     let value = if is_secret { "…" } else { &wish.value };

@@ -59,7 +59,8 @@ pub const AGENT_API: Table = Table {
 
 const MEMORY: &str = "the cache is in memory only, so secrets are fetched again after a restart";
 const CONSISTENT: &str = "reads are always consistent, on every server";
-const STATIC: &str = "secrets without a lease are not cached, because the agent is not notified of changes";
+const STATIC: &str =
+    "secrets without a lease are not cached, because the agent is not notified of changes";
 
 const USE_AUTO_AUTH_TOKEN: Key = key(
     "use_auto_auth_token",

@@ -21,7 +21,7 @@ use tonic_health::server::HealthReporter;
 use tracing::{debug, info};
 
 use super::config::{AgentListener, ProxyConfig, TokenUse};
-use super::{LOG, Proxy, api, refusal as refused};
+use super::{LOG, Proxy, api, refusal as reply};
 use crate::session::Sessions;
 
 /// The SSRF protection header, which web pages and redirects cannot set.
@@ -167,7 +167,7 @@ fn edge(metrics: &Arc<Metrics>) -> Edge {
         methods: Arc::new(methods),
         bodies: BodyBudget::default(),
         operators: Operators::default(),
-        refuse_http: refused::over_http,
+        refuse_http: reply::over_http,
     }
 }
 
@@ -196,26 +196,26 @@ impl Gate {
             let message = "missing 'X-Vault-Request' header";
             let reason = "MISSING_REQUEST_HEADER";
             let status = refusal(Code::FailedPrecondition, reason, message, Applied::No);
-            return refused::response(protocol, refused::said(protocol, &status));
+            return reply::response(protocol, reply::said(protocol, &status));
         }
         let path = request.uri().path();
         let is_own = protocol == Protocol::Http && path.starts_with("/agent/");
         if self.metrics_only && path != api::METRICS {
             let message = "this listener serves only metrics";
             let status = refusal(Code::Unimplemented, "METRICS_ONLY", message, Applied::No);
-            return refused::response(protocol, refused::said(protocol, &status));
+            return reply::response(protocol, reply::said(protocol, &status));
         }
         if !is_own && self.is_stream(protocol, &request) {
             return self.proxy.stream(request).await;
         }
         let request = match whole(request).await {
             Ok(request) => request,
-            Err(status) => return refused::response(protocol, refused::said(protocol, &status)),
+            Err(status) => return reply::response(protocol, reply::said(protocol, &status)),
         };
         if is_own {
             let cache = self.proxy.cache();
             let answer = api::answer(&request, cache, &self.metrics, self.quit.as_ref());
-            return refused::response(protocol, answer);
+            return reply::response(protocol, answer);
         }
         self.proxy.serve(request).await
     }

@@ -1,4 +1,4 @@
-//! The stanzas `sink`.
+//! Parses the `sink` stanzas.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,56 +7,59 @@ use tenure_edge::config::defaults::SECOND;
 use tenure_edge::config::keys::{PATH, TEXT, Table, Takes, key, needed, no, none};
 use tenure_edge::config::{ConfigError, PERMISSION_BITS, Section, as_string};
 
-/// Wrapped answers wait for at most so long.
+/// The allowed range of `wrap_ttl`.
 pub(crate) const WRAP_TTL: Takes = Takes::Duration(SECOND, Duration::from_secs(32 * 86_400));
-/// Who may read the token where nobody says: the agent's user and its group, as in Vault.
+/// Default mode of a token file: readable by the agent's user and group, as in Vault.
 const MODE: u32 = 0o640;
 
 /// `auto_auth { sink … }`.
 pub const SINK: Table = Table {
     stanza: "auto_auth: sink",
-    about: "Where the token is written, and as what: `sink \"file\" { … }`, or `sink { type = \"file\" … }`. It is written \
-            when there is another one. With both, it is wrapped first and then encrypted.",
+    about: "Writes each new token to a destination: `sink \"file\" { … }` or `sink { type = \
+         \"file\" … }`. If both wrapping and encryption are set, the token is wrapped first \
+         and then encrypted.",
     keys: &[
-        key("config", Takes::Stanza, needed, "Which file: see below."),
+        key("config", Takes::Stanza, needed, "File settings; see below."),
         key(
             "wrap_ttl",
             WRAP_TTL,
             none,
-            "The file has the token of a wrapped answer instead, which waits for so long and holds the token: \
-             `{\"token\": …, \"ttl\": …, \"creation_path\": …}`.",
+            "Wrap the token with this TTL and write the wrap info instead: `{\"token\": …, \
+             \"ttl\": …, \"creation_path\": …}`.",
         ),
         key(
             "dh_type",
             Takes::Text("`curve25519`"),
             none,
-            "The token is encrypted to a key that the service has made: `{\"curve25519_public_key\": …, \"nonce\": …, \
-             \"encrypted_payload\": …}`, by X25519 and AES-256-GCM.",
+            "Encrypt the token to the service's public key, with X25519 and AES-256-GCM: \
+             `{\"curve25519_public_key\": …, \"nonce\": …, \"encrypted_payload\": …}`.",
         ),
         key(
             "dh_path",
             PATH,
             none,
-            "A file with the service's public key: `{\"curve25519_public_key\": \"…\"}`, in base64.",
+            "Path to the service's base64-encoded public key, in the form \
+             `{\"curve25519_public_key\": \"…\"}`.",
         ),
         key(
             "derive_key",
             Takes::Flag,
             no,
-            "Whether the key of the encryption is derived from both public keys, too (HKDF-SHA256). Better, and not \
-             what old readers expect.",
+            "Derive the encryption key from the shared secret and both public keys \
+             (HKDF-SHA256). Recommended, but older readers do not support it.",
         ),
         key(
             "aad",
             TEXT,
             none,
-            "What the reader must know beside its key, to be sure that the file is meant for it.",
+            "Additional authenticated data, which the reader must supply to decrypt the token.",
         ),
         key(
             "aad_env_var",
-            Takes::Text("name of a variable"),
+            Takes::Text("environment variable name"),
             none,
-            "The same from the environment. It goes before `aad`.",
+            "Environment variable that contains the additional authenticated data. \
+             Overrides `aad`.",
         ),
     ],
     foreign: &[],
@@ -65,48 +68,49 @@ pub const SINK: Table = Table {
 /// `sink "file" { config … }`.
 pub const FILE: Table = Table {
     stanza: "sink \"file\": config",
-    about: "A file that is exchanged as a whole: whoever reads it has the old token or the new one.",
+    about: "Writes the token to a file. The file is replaced atomically, so readers see either \
+         the old or the new token.",
     keys: &[
         key(
             "path",
             PATH,
             needed,
-            "The file. Its folder has to be there.",
+            "Path of the file. Its directory must exist.",
         ),
         key(
             "mode",
             Takes::Text("[file mode](agent-templates.md#file-modes), such as `\"0640\"`"),
             || "0640".into(),
-            "Who may read it.",
+            "Mode of the file.",
         ),
         key(
             "owner",
             Takes::Number(0, u32::MAX as u64),
             || "the agent's user".into(),
-            "The id of the user whose file it is.",
+            "User ID of the file's owner.",
         ),
         key(
             "group",
             Takes::Number(0, u32::MAX as u64),
             || "the agent's group".into(),
-            "The id of the group whose file it is.",
+            "Group ID of the file.",
         ),
     ],
     foreign: &[],
 };
 
-/// One place where the token is written, and as what.
+/// The configuration of one sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SinkConfig {
-    /// The file.
+    /// The destination file.
     pub file: FileConfig,
     /// `wrap_ttl`.
     pub wrap_ttl: Option<Duration>,
-    /// `dh_type` and what belongs to it.
+    /// `dh_type` and its related keys.
     pub encryption: Option<EncryptionConfig>,
 }
 
-/// A file, and whose it is.
+/// A sink's file, with its mode and owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileConfig {
     /// `path`.
@@ -119,7 +123,7 @@ pub struct FileConfig {
     pub group: Option<u32>,
 }
 
-/// To whom the token is encrypted.
+/// Settings for encrypting the token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncryptionConfig {
     /// `dh_path`.
@@ -131,10 +135,10 @@ pub struct EncryptionConfig {
 }
 
 impl SinkConfig {
-    /// Reads the stanza.
+    /// Parses the stanza.
     ///
     /// # Errors
-    /// A key is unknown, or its value is no good.
+    /// A key is unknown or has an invalid value.
     pub fn read(
         kind: &str,
         section: Section,
@@ -142,10 +146,10 @@ impl SinkConfig {
     ) -> Result<Self, ConfigError> {
         let mut section = section.with(&SINK);
         if kind != "file" {
-            return Err(section.error("type", format!("{kind:?} is not \"file\"")));
+            return Err(section.error("type", format!("must be \"file\", not {kind:?}")));
         }
         let Some(config) = section.block("config")? else {
-            return Err(section.error("config", "is needed: which file?"));
+            return Err(section.error("config", "is required"));
         };
         let file = FileConfig::read(config, warnings)?;
         let wrap_ttl = section.lenient_duration("wrap_ttl")?;
@@ -158,7 +162,7 @@ impl SinkConfig {
         })
     }
 
-    /// Whether the file holds the token itself.
+    /// Returns whether the file holds the token in plaintext, unwrapped.
     pub(crate) fn is_plain(&self) -> bool {
         self.wrap_ttl.is_none() && self.encryption.is_none()
     }
@@ -169,13 +173,13 @@ impl FileConfig {
         let mut section = section.with(&FILE);
         let path = section.parse("path", |value| as_string(value).map(PathBuf::from))?;
         let Some(path) = path else {
-            return Err(section.error("path", "is needed"));
+            return Err(section.error("path", "is required"));
         };
         if path.value.file_name().is_none() {
-            return Err(section.error_at(path.origin, "path", "names no file"));
+            return Err(section.error_at(path.origin, "path", "must name a file"));
         }
         let mode = section.mode("mode", PERMISSION_BITS)?;
-        // Their table keeps them within what the type holds.
+        // The key table limits these to the range of `u32`.
         let mut id = |key| -> Result<_, ConfigError> {
             Ok(section.number(key)?.and_then(|id| u32::try_from(id).ok()))
         };
@@ -201,18 +205,17 @@ impl EncryptionConfig {
             (None, None) if aad.is_none() && variable.is_none() && !derives_key => return Ok(None),
             (Some(path), Some(kind)) => (path.value, kind),
             _ => {
-                let problem =
-                    "is needed, and dh_path with it: to which key is the token encrypted?";
+                let problem = "is required, together with dh_path, to encrypt the token";
                 return Err(section.error("dh_type", problem));
             }
         };
         if kind.value != "curve25519" {
-            let problem = format!("{:?} is not \"curve25519\"", kind.value);
+            let problem = format!("must be \"curve25519\", not {:?}", kind.value);
             return Err(section.error_at(kind.origin, "dh_type", problem));
         }
         let aad = match variable {
             Some(set) => std::env::var(&set.value).map_err(|_| {
-                let problem = format!("the variable {} isn't set", set.value);
+                let problem = format!("environment variable {} is not set", set.value);
                 section.error_at(set.origin, "aad_env_var", problem)
             })?,
             None => aad.map(|set| set.value).unwrap_or_default(),

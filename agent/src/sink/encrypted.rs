@@ -1,5 +1,5 @@
-//! A token that only one reader can open: encrypted to a public key that the reader has made. The form is that of
-//! Vault's agent, whose readers exist: X25519, HKDF-SHA256 if it is asked for, AES-256-GCM.
+//! Encrypts a token to the reader's public key. The format is Vault Agent's, for compatibility with
+//! existing readers: X25519, optional HKDF-SHA256, and AES-256-GCM.
 
 use std::path::Path;
 
@@ -19,23 +19,24 @@ use super::config::EncryptionConfig;
 
 const KEY_BYTES: usize = 32;
 
-/// What the reader has put into its file.
+/// The content of the reader's public key file.
 #[derive(Deserialize)]
 struct PublicKey {
     curve25519_public_key: String,
 }
 
-/// Encrypts a text to the key in the reader's file.
+/// Encrypts `text` to the public key in the configured file.
 pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret, String> {
     let theirs = public_key(&config.public_key)
         .map_err(|problem| format!("{}: {problem}", config.public_key.display()))?;
-    let failed = |_| "the token can't be encrypted".to_owned();
-    // One for each text: what the agent knows later opens nothing of before.
+    let failed = |_| "failed to encrypt the token".to_owned();
+    // Use a new ephemeral key each time, so that a later compromise of the agent cannot decrypt
+    // earlier files.
     let own = EphemeralPrivateKey::generate(&X25519, &SystemRandom::new()).map_err(failed)?;
     let public = own.compute_public_key().map_err(failed)?;
     let public = public.as_ref();
     let peer = UnparsedPublicKey::new(&X25519, theirs.as_slice());
-    let key = agree_ephemeral(own, peer, "its key is no good", |secret| {
+    let key = agree_ephemeral(own, peer, "invalid public key", |secret| {
         Ok(match config.derives_key {
             true => derive(secret, public, &theirs),
             false => Zeroizing::new(<[u8; KEY_BYTES]>::try_from(secret).unwrap_or_default()),
@@ -60,14 +61,15 @@ pub(super) fn encrypt(config: &EncryptionConfig, text: &Secret) -> Result<Secret
 
 fn public_key(path: &Path) -> Result<Vec<u8>, String> {
     let text = std::fs::read(path).map_err(|error| error.to_string())?;
-    let shape = "is not {\"curve25519_public_key\": \"…\"} with 32 bytes in base64";
+    let shape = "must contain {\"curve25519_public_key\": \"…\"} with a base64-encoded 32-byte key";
     let key: PublicKey = serde_json::from_slice(&text).map_err(|_| shape)?;
     let bytes = STANDARD.decode(key.curve25519_public_key).ok();
     let bytes = bytes.filter(|bytes| bytes.len() == KEY_BYTES);
     Ok(bytes.ok_or(shape)?)
 }
 
-/// From the secret and both public keys, the lesser of which comes first: both sides find the same.
+/// Derives the key from the shared secret and both public keys. They are sorted, so that both sides
+/// get the same result.
 fn derive(secret: &[u8], one: &[u8], other: &[u8]) -> Zeroizing<[u8; KEY_BYTES]> {
     let (first, second) = match one < other {
         true => (one, other),
@@ -79,7 +81,7 @@ fn derive(secret: &[u8], one: &[u8], other: &[u8]) -> Zeroizing<[u8; KEY_BYTES]>
     let filled = derived
         .expand(&info, HKDF_SHA256)
         .and_then(|derived| derived.fill(key.as_mut_slice()));
-    // Its length is that of the hash, which is never too long.
+    // The output is one hash long, so HKDF cannot fail.
     debug_assert!(filled.is_ok());
     key
 }
@@ -90,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    /// Opens it as a reader does that follows Vault's documentation.
+    /// Decrypts as a reader that follows Vault's documentation would.
     fn open(reader: &PrivateKey, derives_key: bool, aad: &str, text: &str) -> Option<String> {
         let envelope: serde_json::Value = serde_json::from_str(text).unwrap();
         let part = |name: &str| STANDARD.decode(envelope[name].as_str().unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! The sink `file`.
+//! The `file` sink.
 
 use std::io;
 use std::os::unix::fs::fchown;
@@ -6,12 +6,13 @@ use std::os::unix::fs::fchown;
 use super::config::FileConfig;
 use crate::atomic_file;
 
-/// Whether a file can be made there: better known at the start than after the first login.
+/// Checks that the file can be created, so that errors surface at startup and not after the first
+/// login.
 pub(super) fn check(file: &FileConfig) -> io::Result<()> {
     atomic_file::check(&file.path)
 }
 
-/// Writes a text, without a line end.
+/// Writes `text` without a trailing newline.
 pub(super) fn write(file: &FileConfig, text: &str) -> io::Result<()> {
     atomic_file::replace(&file.path, text.as_bytes(), file.mode, |new| {
         match (file.owner, file.group) {

@@ -1,4 +1,4 @@
-//! Gives each new token to all sinks. One that fails is tried again, and holds up no other.
+//! Writes each new token to all sinks. A failing sink is retried without blocking the others.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -13,27 +13,28 @@ use super::{Issued, encrypted, file, wrap_info_text};
 use crate::limits::{SINK_RETRY_MS_MAX, SINK_RETRY_MS_MIN};
 use crate::wait::Backoff;
 
-/// The target of what is said of files.
+/// Log target of the file sink.
 const FILE: &str = "tenure_agent::sink::file";
 
-/// One sink. What was begun for an old token can't be broken off: it must not come behind what is new.
+/// One sink. A blocking write cannot be cancelled, so `newest` stops an old token from overwriting
+/// a newer one.
 struct Place {
     config: SinkConfig,
-    /// The number of the newest token. Whoever writes holds it.
+    /// Sequence number of the newest token written. Locked during a write.
     newest: Mutex<u64>,
 }
 
-/// All sinks.
+/// The task that writes tokens to all sinks.
 pub(crate) struct Server {
     sinks: Vec<Arc<Place>>,
     issued: watch::Receiver<Option<Arc<Issued>>>,
 }
 
 impl Server {
-    /// Looks whether the files can be written.
+    /// Creates the server, after checking that every file is writable.
     ///
     /// # Errors
-    /// One can't be. The text says which.
+    /// A file is not writable. The message names it.
     pub(crate) fn new(
         sinks: &[SinkConfig],
         issued: watch::Receiver<Option<Arc<Issued>>>,
@@ -52,7 +53,7 @@ impl Server {
         Ok(Self { sinks, issued })
     }
 
-    /// Writes each new token, or only the first one if `once` is set: then it ends.
+    /// Writes each new token. If `once` is set, returns after the first.
     pub(crate) async fn run(mut self, once: bool) {
         tracing::info!("starting sink server");
         let mut number = 0;
@@ -71,7 +72,7 @@ impl Server {
                         return;
                     }
                 }
-                // What isn't written yet is old. It is seen again at the top.
+                // Abandon the pending writes. The outer loop picks up the new token.
                 changed = self.issued.changed() => match changed {
                     Ok(()) => self.issued.mark_changed(),
                     Err(_) => return,
@@ -127,5 +128,5 @@ async fn write(sink: &Arc<Place>, issued: &Issued, number: u64) -> Result<(), St
     });
     written
         .await
-        .unwrap_or_else(|_| Err("writing broke off".to_owned()))
+        .unwrap_or_else(|_| Err("the write was interrupted".to_owned()))
 }

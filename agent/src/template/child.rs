@@ -1,5 +1,5 @@
-//! The program of `exec`, with secrets in its environment. It gets the signals of the agent, is started anew when a
-//! variable changes, and the agent ends with it.
+//! Supervises the `exec` child process, which gets secrets in its environment. It receives the
+//! agent's signals and is restarted when a variable changes. The agent exits when it does.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -18,12 +18,12 @@ use super::command::{end_group, group_of};
 use super::config::Exec;
 use crate::limits::EXEC_END_MS_MAX;
 
-/// The variables that templates make; none until all are there.
+/// The rendered environment variables. They are published only once all are available.
 pub(super) type Variables = BTreeMap<String, OsString>;
 
 const LOG: &str = "tenure_agent::exec::server";
 
-/// Signals that are passed on, and whether each asks a program to end.
+/// Signals forwarded to the child, and whether each requests termination.
 const PASSED: [(Signal, bool); 8] = [
     (Signal::HUP, false),
     (Signal::USR1, false),
@@ -35,13 +35,14 @@ const PASSED: [(Signal, bool); 8] = [
     (Signal::TERM, true),
 ];
 
-/// Runs the program until it ends or the agent is told to. Gives its exit code.
+/// Runs the child process until it exits or the agent stops, and returns its exit code.
 pub(super) async fn supervise(
     exec: Exec,
     mut variables: watch::Receiver<Option<Variables>>,
     stop: CancellationToken,
 ) -> Result<i32, String> {
-    let mut signals = Passed::new().map_err(|error| format!("no signals: {error}"))?;
+    let mut signals =
+        Passed::new().map_err(|error| format!("failed to install signal handlers: {error}"))?;
     loop {
         let current = tokio::select! {
             () = stop.cancelled() => return Ok(0),
@@ -52,7 +53,7 @@ pub(super) async fn supervise(
         };
         variables.mark_unchanged();
         let mut child = start(&exec, current)?;
-        tracing::info!(target: LOG, "started the program: pid={}", child.id().unwrap_or_default());
+        tracing::info!(target: LOG, "started the child process: pid={}", child.id().unwrap_or_default());
         let ended = tokio::select! {
             ended = watch(&mut child, &mut signals, &stop) => Some(ended),
             () = changed(&mut variables, exec.restarts) => None,
@@ -60,7 +61,7 @@ pub(super) async fn supervise(
         match ended {
             Some(ended) => return ended,
             None => {
-                tracing::info!(target: LOG, "a variable has changed: starting the program anew");
+                tracing::info!(target: LOG, "an environment variable changed; restarting the child process");
                 end(&mut child, Some(exec.stop_signal)).await?;
             }
         }
@@ -68,10 +69,11 @@ pub(super) async fn supervise(
 }
 
 fn start(exec: &Exec, variables: Variables) -> Result<Child, String> {
-    let (program, arguments) = exec.command.split_first().ok_or("there is no program")?;
+    let (program, arguments) = exec.command.split_first().ok_or("the command is empty")?;
     let mut command = Command::new(program);
     command.args(arguments).envs(variables);
-    // A group of its own: it gets signals from the agent alone, and so do those that it starts.
+    // Use a separate process group, so that the child and its descendants get signals only through
+    // the agent.
     command.process_group(0).kill_on_drop(true);
     command
         .spawn()
@@ -84,7 +86,7 @@ async fn changed(variables: &mut watch::Receiver<Option<Variables>>, restarts: b
     }
 }
 
-/// Passes signals on until the program ends.
+/// Forwards signals until the child exits.
 async fn watch(
     child: &mut Child,
     signals: &mut Passed,
@@ -100,7 +102,7 @@ async fn watch(
                 told |= ends;
             }
             () = stop.cancelled() => {
-                // The signal that ends the agent is the program's, too, whoever hears of it first.
+                // The signal that stopped the agent may not have been forwarded yet.
                 while let Some((signal, ends)) = signals.next().now_or_never() {
                     end_group(group, signal);
                     told |= ends;
@@ -111,7 +113,7 @@ async fn watch(
     }
 }
 
-/// Waits for the end, and makes one when it takes too long.
+/// Sends `signal` and waits for the child to exit, killing it after a timeout.
 async fn end(child: &mut Child, signal: Option<Signal>) -> Result<i32, String> {
     let group = group_of(child);
     if let Some(signal) = signal {
@@ -121,7 +123,7 @@ async fn end(child: &mut Child, signal: Option<Signal>) -> Result<i32, String> {
     let status = match tokio::time::timeout(time, child.wait()).await {
         Ok(status) => status,
         Err(_) => {
-            tracing::warn!(target: LOG, "the program didn't end within {} s: killing it", time.as_secs());
+            tracing::warn!(target: LOG, "the child process did not exit within {} s; killing it", time.as_secs());
             end_group(group, Signal::KILL);
             child.wait().await
         }
@@ -129,7 +131,7 @@ async fn end(child: &mut Child, signal: Option<Signal>) -> Result<i32, String> {
     status.map(code).map_err(|error| error.to_string())
 }
 
-/// As shells have it: 128 and the signal that ended it.
+/// Returns the exit code, or 128 plus the signal number, as shells do.
 fn code(status: ExitStatus) -> i32 {
     let by_signal = || status.signal().map(|signal| 128 + signal);
     status.code().or_else(by_signal).unwrap_or(1)
@@ -149,7 +151,7 @@ impl Passed {
             .map(Self)
     }
 
-    /// The next signal, and whether it asks for an end.
+    /// Returns the next signal, and whether it requests termination.
     async fn next(&mut self) -> (Signal, bool) {
         std::future::poll_fn(|context| {
             for (number, ends, signals) in &mut self.0 {

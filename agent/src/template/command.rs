@@ -1,4 +1,4 @@
-//! Runs the command of a template. What it writes may hold secrets: the log says only how it ended.
+//! Runs a template's command. Its output may contain secrets, so only its exit status is logged.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -6,14 +6,14 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command as Process};
 
-/// What is run once a file has changed.
+/// A command to run after a file has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
     words: Vec<String>,
     time: Duration,
 }
 
-/// A command that runs, and all that it has started: they end when this is dropped.
+/// A running command. Its whole process group is killed on drop.
 struct Running {
     child: Child,
     group: Option<Pid>,
@@ -25,10 +25,10 @@ impl Drop for Running {
     }
 }
 
-/// Sends a signal to a program and all that it has started.
+/// Sends a signal to a process group.
 pub(super) fn end_group(group: Option<Pid>, signal: Signal) {
     if let Some(group) = group {
-        // It may have ended by itself.
+        // The group may already have exited.
         let _ = kill_process_group(group, signal);
     }
 }
@@ -39,12 +39,12 @@ pub(super) fn group_of(child: &Child) -> Option<Pid> {
 }
 
 impl Command {
-    /// Program and arguments, and how long it may run.
+    /// Creates a command from a program with its arguments, and a timeout.
     pub fn new(words: Vec<String>, time: Duration) -> Self {
         Self { words, time }
     }
 
-    /// What people know it by. Arguments may be secrets.
+    /// Returns the program's name for logs. Arguments are omitted because they may be secrets.
     pub fn name(&self) -> &str {
         let is_shell = self.words.first().is_some_and(|first| first == "sh");
         let at = if is_shell { 2 } else { 0 };
@@ -54,10 +54,10 @@ impl Command {
         first.filter(|word| !word.contains('=')).unwrap_or("sh")
     }
 
-    /// Runs it to its end.
+    /// Runs the command to completion.
     ///
     /// # Errors
-    /// How it failed, without what it wrote.
+    /// The command failed or timed out. The message does not include its output.
     pub async fn run(&self) -> Result<(), String> {
         let Some((program, arguments)) = self.words.split_first() else {
             return Ok(());
@@ -69,24 +69,24 @@ impl Command {
         process.stderr(Stdio::null());
         let child = process
             .spawn()
-            .map_err(|error| format!("doesn't start: {error}"))?;
+            .map_err(|error| format!("failed to start: {error}"))?;
         let group = group_of(&child);
         let mut running = Running { child, group };
         let ended = tokio::time::timeout(self.time, running.child.wait()).await;
         let status = ended.map_err(|_| {
             format!(
-                "didn't end within {} s, and was killed",
+                "did not exit within {} s, and was killed",
                 self.time.as_secs()
             )
         })?;
-        // Daemons that it has started live on.
+        // Leave any daemons that it started running.
         running.group = None;
         match status {
             Ok(status) if status.success() => Ok(()),
             Ok(status) => Err(format!(
-                "failed: {status}; what it wrote may hold secrets, and isn't logged"
+                "failed: {status}; its output is not logged because it may contain secrets"
             )),
-            Err(error) => Err(format!("can't be waited for: {error}")),
+            Err(error) => Err(format!("failed to wait for it: {error}")),
         }
     }
 }
@@ -112,7 +112,7 @@ mod tests {
         );
         assert_eq!(shell("reload canary", long).name(), "reload");
         assert_eq!(shell("KEY=canary reload", long).name(), "sh");
-        // What stays in the background is no part of it.
+        // Background processes are not waited for.
         assert_eq!(shell("sleep 20 &", long).run().await, Ok(()));
     }
 
@@ -127,7 +127,10 @@ mod tests {
         let state = || std::fs::read_to_string(format!("/proc/{}/stat", pid.trim()));
         let by = std::time::Instant::now() + Duration::from_secs(10);
         while state().is_ok_and(|state| !state.contains(") Z ")) {
-            assert!(std::time::Instant::now() < by, "it lives on");
+            assert!(
+                std::time::Instant::now() < by,
+                "the process is still running"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }

@@ -1,4 +1,4 @@
-//! The stanzas `template`, `template_config`, `env_template` and `exec`.
+//! Parses the `template`, `template_config`, `env_template` and `exec` stanzas.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use super::keys;
 use super::language::Rules;
 use crate::limits::{TEMPLATE_COMMAND_MS, TEMPLATE_CONNECTIONS, TEMPLATE_INTERVAL_MS};
 
-/// What is made of secrets.
+/// The configuration of all templates.
 #[derive(Clone, Debug, Default)]
 pub struct TemplateConfig {
     /// `template`.
     pub files: Vec<FileTemplate>,
-    /// `env_template`: variables of the program of `exec`.
+    /// `env_template`: environment variables for the `exec` child process.
     pub variables: Vec<(String, Body)>,
     /// `exec`.
     pub exec: Option<Exec>,
@@ -27,18 +27,18 @@ pub struct TemplateConfig {
     pub settings: Settings,
 }
 
-/// A template, wherever its text goes.
+/// The settings shared by `template` and `env_template`.
 #[derive(Clone, Debug)]
 pub struct Body {
     /// `source` or `contents`.
     pub text: Text,
-    /// How it is read.
+    /// Parsing and evaluation options.
     pub rules: Rules,
-    /// `error_fatal`: whether its errors may end the agent.
+    /// `error_fatal`: whether its errors may stop the agent.
     pub fatal: bool,
 }
 
-/// Where a template stands.
+/// The source of a template's text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Text {
     /// `source`.
@@ -52,15 +52,15 @@ pub enum Text {
 pub struct FileTemplate {
     /// The template.
     pub body: Body,
-    /// `destination` and what belongs to it.
+    /// `destination` and its related keys.
     pub file: Destination,
     /// `command` or `exec`.
     pub command: Option<Command>,
-    /// `wait`: shortest and longest time.
+    /// `wait`: the minimum and maximum delay.
     pub wait: Option<(Duration, Duration)>,
 }
 
-/// A file that is written.
+/// A template's output file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Destination {
     /// `destination`.
@@ -113,15 +113,15 @@ impl Default for Settings {
 }
 
 impl TemplateConfig {
-    /// Whether there is nothing to render.
+    /// Returns whether there is nothing to render.
     pub fn is_empty(&self) -> bool {
         self.files.is_empty() && self.exec.is_none()
     }
 
-    /// Takes its stanzas out of a file. Those of several files add up.
+    /// Parses the template stanzas from one file, and merges them with those of earlier files.
     ///
     /// # Errors
-    /// A key is unknown, or its value is no good.
+    /// A key is unknown or has an invalid value.
     pub fn read(
         &mut self,
         top: &mut Section,
@@ -135,7 +135,7 @@ impl TemplateConfig {
         }
         for (name, section) in top.named("env_template")? {
             if name.is_empty() || name.contains(['=', '\0']) {
-                let problem = "needs the name of a variable: env_template \"NAME\" { … }";
+                let problem = "requires a valid variable name: env_template \"NAME\" { … }";
                 return Err(section.error("env_template", problem));
             }
             let mut section = section.with(&keys::VARIABLE);
@@ -145,27 +145,21 @@ impl TemplateConfig {
         }
         if let Some(section) = top.block("exec")? {
             if self.exec.is_some() {
-                return Err(section.error("exec", "another file has one, too"));
+                return Err(section.error("exec", "is already defined in another file"));
             }
             self.exec = Some(exec(section, warnings)?);
         }
         Ok(())
     }
 
-    /// Looks at what only all files together tell.
+    /// Validates the merged configuration.
     ///
     /// # Errors
-    /// `env_template` and `exec` need each other.
+    /// Only one of `env_template` and `exec` is set.
     pub fn check(&self) -> Result<(), ConfigError> {
         let (key, problem) = match (self.variables.is_empty(), &self.exec) {
-            (false, None) => (
-                "exec",
-                "env_template needs a program that gets the variable",
-            ),
-            (true, Some(_)) => (
-                "env_template",
-                "is needed: the program of exec starts when its variables are there",
-            ),
+            (false, None) => ("exec", "is required when env_template is set"),
+            (true, Some(_)) => ("env_template", "is required when exec is set"),
             _ => return Ok(()),
         };
         Err(ConfigError::Missing { key, problem })
@@ -197,8 +191,8 @@ fn body(section: &mut Section) -> Result<Body, ConfigError> {
     let text = match (file, here) {
         (Some(file), None) => Text::File(file),
         (None, Some(here)) => Text::Here(here),
-        (None, None) => return Err(section.error("source", "is needed, or contents")),
-        _ => return Err(section.error("source", "and contents don't go together")),
+        (None, None) => return Err(section.error("source", "is required unless contents is set")),
+        _ => return Err(section.error("source", "cannot be combined with contents")),
     };
     let left = value(section.parse("left_delimiter", as_string)?);
     let right = value(section.parse("right_delimiter", as_string)?);
@@ -225,7 +219,7 @@ fn file_template(
     let user = value(section.parse("user", as_user)?);
     let group = value(section.parse("group", as_group)?);
     let file = Destination {
-        path: destination.ok_or_else(|| section.error("destination", "is needed"))?,
+        path: destination.ok_or_else(|| section.error("destination", "is required"))?,
         with_folder: flag(&mut section, "create_dest_dirs", true)?,
         mode: section.mode("perms", MODE_BITS)?,
         user: user.or(value(section.parse("uid", as_user)?)),
@@ -240,14 +234,14 @@ fn file_template(
             let mut exec = exec.with(&keys::COMMANDS);
             let words = value(exec.parse("command", words)?);
             let time = time_of(exec.duration("timeout")?);
-            let words = words.ok_or_else(|| exec.error("command", "is needed"))?;
+            let words = words.ok_or_else(|| exec.error("command", "is required"))?;
             exec.finish(warnings)?;
             Some(Command::new(words, time))
         }
         None => None,
     };
     if short.is_some() && long.is_some() {
-        return Err(section.error("command", "and exec don't go together"));
+        return Err(section.error("command", "cannot be combined with exec"));
     }
     let wait = match section.block("wait")? {
         Some(wait) => Some(times(wait, warnings)?),
@@ -266,7 +260,8 @@ fn time_of(set: Option<Set<Duration>>) -> Duration {
     value(set).unwrap_or(Duration::from_millis(TEMPLATE_COMMAND_MS))
 }
 
-/// A text is for a shell, also alone in a list. A list that only names a program needs none: an image may have no shell.
+/// Parses a command. A string, or a list of one string, runs in a shell. A list that only names a
+/// program runs directly, because the image may have no shell.
 fn words(value: &Value) -> Result<Vec<String>, String> {
     let words = match &value.kind {
         NodeKind::List(..) => texts(value)?,
@@ -276,7 +271,7 @@ fn words(value: &Value) -> Result<Vec<String>, String> {
     let is_list = matches!(value.kind, NodeKind::List(..));
     let is_program = |word: &str| is_list && !word.is_empty() && word.chars().all(is_of_path);
     match words.as_slice() {
-        [] => Err("is empty".to_owned()),
+        [] => Err("must not be empty".to_owned()),
         [one] if !is_program(one) => Ok(vec!["sh".to_owned(), "-c".to_owned(), one.clone()]),
         _ => Ok(words),
     }
@@ -289,10 +284,10 @@ fn times(
     let mut section = section.with(&keys::WAIT);
     let min = value(section.duration("min")?);
     let max = value(section.duration("max")?);
-    let min = min.ok_or_else(|| section.error("min", "is needed"))?;
+    let min = min.ok_or_else(|| section.error("min", "is required"))?;
     let max = max.unwrap_or(min * 4);
     if max < min {
-        return Err(section.error("max", "is less than min"));
+        return Err(section.error("max", "must not be less than min"));
     }
     section.finish(warnings)?;
     Ok((min, max))
@@ -321,10 +316,14 @@ fn settings(section: Section, warnings: &mut Vec<String>) -> Result<Settings, Co
 
 fn exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, ConfigError> {
     let mut section = section.with(&keys::EXEC);
-    // It has to be a list: a shell in between would take the program's signals, and its end would pass for the program's.
+    // This must be a list. An intermediate shell would receive the program's signals, and its exit
+    // would be mistaken for the program's.
     let command = value(section.parse("command", texts)?).unwrap_or_default();
     if command.is_empty() {
-        return Err(section.error("command", "is needed: a list of program and arguments"));
+        return Err(section.error(
+            "command",
+            "is required: a list of the program and its arguments",
+        ));
     }
     let restarts = section.parse("restart_on_secret_changes", |value| {
         match as_string(value)?.as_str() {
@@ -341,7 +340,7 @@ fn exec(section: Section, warnings: &mut Vec<String>) -> Result<Exec, ConfigErro
         });
         signal
             .map(|(_, signal)| *signal)
-            .ok_or_else(|| format!("{name:?} is no signal that ends a program"))
+            .ok_or_else(|| format!("{name:?} is not a supported stop signal"))
     })?;
     section.finish(warnings)?;
     Ok(Exec {

@@ -1,4 +1,4 @@
-//! Fetches what templates ask for, through the agent's own proxy: what it keeps is shared with all others.
+//! Fetches secrets for templates through the agent's own proxy, so that they share its cache.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,9 +16,9 @@ use super::language::{Query, json, to_text};
 use crate::limits::TEMPLATE_BYTES_MAX;
 use crate::proxy::Proxy;
 
-/// Who answers requests.
+/// Executes the templates' requests.
 pub trait Upstream: Clone + Send + Sync + 'static {
-    /// Answers one request, as a listener gets it.
+    /// Executes one `/v1/…` request.
     fn answer(&self, request: Request<Bytes>) -> impl Future<Output = Response<Bytes>> + Send;
 }
 
@@ -28,27 +28,27 @@ impl Upstream for Proxy {
     }
 }
 
-/// What was fetched.
+/// A fetched value and its validity.
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub value: Value,
     pub lasts: Lasts,
 }
 
-/// How long it is good.
+/// How long a fetched value is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lasts {
-    /// Nobody knows: it is looked at again and again.
+    /// Unknown, so it is polled.
     Open,
-    /// As long as its lease.
+    /// For its lease's TTL.
     Leased(Duration),
-    /// Until the server makes another one.
+    /// Until the server rotates it.
     Until(Duration),
-    /// A file of this machine.
+    /// A local file, which is polled.
     File,
 }
 
-/// What can't stand in a path as it is. A question mark begins parameters.
+/// Characters to percent-encode in a path. `?` is left alone, because it starts the query.
 const ESCAPED: &AsciiSet = &CONTROLS
     .add(b' ')
     .add(b'"')
@@ -66,7 +66,7 @@ const ESCAPED: &AsciiSet = &CONTROLS
 #[derive(Clone)]
 pub(super) struct Fetcher<U> {
     upstream: U,
-    /// Mounts, and whether each is a kv engine of version 2.
+    /// Known mounts, and whether each is a kv version 2 engine.
     mounts: Arc<Mutex<BTreeMap<String, bool>>>,
 }
 
@@ -78,7 +78,7 @@ impl<U: Upstream> Fetcher<U> {
         }
     }
 
-    /// The answer to a question, or why there is none.
+    /// Executes a query.
     pub async fn fetch(&self, query: &Query) -> Result<Fetched, String> {
         match query {
             Query::File(path) => file(path).await,
@@ -96,7 +96,7 @@ impl<U: Upstream> Fetcher<U> {
                 let path = format!("{path}{sign}list=true");
                 let answer = self.ask(Method::GET, &path, None).await?;
                 let keys = answer.pointer("/data/keys").and_then(Json::as_array);
-                let keys = keys.ok_or("the answer is no list")?;
+                let keys = keys.ok_or("the response has no list of keys")?;
                 Ok(Fetched {
                     value: Value::List(keys.iter().map(json::read).collect()),
                     lasts: Lasts::Open,
@@ -111,11 +111,11 @@ impl<U: Upstream> Fetcher<U> {
         let request = request.body(Bytes::from(body.unwrap_or_default()));
         let answer = self
             .upstream
-            .answer(request.map_err(|_| "isn't a path".to_owned())?)
+            .answer(request.map_err(|_| "invalid path".to_owned())?)
             .await;
         let body = serde_json::from_slice(answer.body()).unwrap_or(Json::Null);
         match answer.status() {
-            StatusCode::NOT_FOUND => Err("there is no such secret".to_owned()),
+            StatusCode::NOT_FOUND => Err("no secret exists at this path".to_owned()),
             status if status.is_success() => Ok(body),
             status => {
                 let errors = body.get("errors").and_then(Json::as_array);
@@ -126,8 +126,7 @@ impl<U: Upstream> Fetcher<U> {
         }
     }
 
-    /// In a kv engine of version 2 secrets are below `data` and lists below `metadata`, which templates may leave
-    /// out.
+    /// Inserts `data` or `metadata` into a kv version 2 path if the template omitted it.
     async fn versioned(&self, path: &str, part: &str) -> String {
         if path.split('/').nth(1) == Some(part) {
             return path.to_owned();
@@ -157,7 +156,7 @@ impl<U: Upstream> Fetcher<U> {
         }
         let bare = path.split('?').next().unwrap_or(path);
         let asked = format!("sys/internal/ui/mounts/{bare}");
-        // Who may not know reads the path as it stands.
+        // If the mount cannot be looked up, the path is used unchanged.
         let answer = self.ask(Method::GET, &asked, None).await.ok()?;
         let mount = answer.pointer("/data/path")?.as_str()?.to_owned();
         let version = answer.pointer("/data/options/version");
@@ -178,7 +177,7 @@ async fn file(path: &Path) -> Result<Fetched, String> {
     };
     let text = read.await.map_err(|error| error.to_string())?;
     if text.len() > TEMPLATE_BYTES_MAX {
-        return Err(format!("has more than {most} bytes"));
+        return Err(format!("is larger than {most} bytes"));
     }
     Ok(Fetched {
         value: Value::from(to_text(&text)),
@@ -186,7 +185,7 @@ async fn file(path: &Path) -> Result<Fetched, String> {
     })
 }
 
-/// An answer as templates see it.
+/// Converts a response to the value that templates see.
 fn secret(answer: &Json) -> Result<Fetched, String> {
     let field = |name: &str| answer.get(name).unwrap_or(&Json::Null);
     let whole = |value: &Json| value.as_u64().unwrap_or_default();
@@ -265,7 +264,7 @@ const WRAPPED: &[(&str, &str)] = &[
     ("WrappedAccessor", "wrapped_accessor"),
 ];
 
-/// What a secret ends with: the id of its lease, or the accessor of the token that it is.
+/// Returns the lease ID of a secret, or its accessor if it is a token.
 pub(super) fn lease_of(value: &Value) -> Option<&str> {
     let accessor = value.field("Auth").and_then(|auth| auth.field("Accessor"));
     let names = [value.field("LeaseID"), accessor].into_iter().flatten();
@@ -274,7 +273,7 @@ pub(super) fn lease_of(value: &Value) -> Option<&str> {
         .find(|name| !name.is_empty())
 }
 
-/// Whether two answers say the same: what is another in each answer doesn't count.
+/// Returns whether two values are equal, ignoring fields that differ in every response.
 pub(super) fn is_same(one: &Value, other: &Value) -> bool {
     let (Value::Map(_), Value::Map(_)) = (one, other) else {
         return one == other;

@@ -1,5 +1,5 @@
-//! Writes a file in one step: whoever reads it sees the old text or the new one, with the right mode and owner from
-//! the start.
+//! Writes a template's file atomically. Readers see the old or the new content, always with the
+//! right mode and owner.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
@@ -10,13 +10,14 @@ use std::path::{Path, PathBuf};
 use super::config::Destination;
 use crate::atomic_file;
 
-/// The mode of a new file, as Vault's agent has it.
+/// Default mode of a new file, as in Vault Agent.
 const MODE: u32 = 0o644;
 
-/// Writes the text, unless the file is as it shall be. Gives whether its text has changed.
+/// Writes `text` unless the file already has this content, mode and owner. Returns whether the
+/// content changed.
 ///
 /// # Errors
-/// The system refuses it; then all is as it was.
+/// A file operation failed. The file is unchanged.
 pub(super) fn write(to: &Destination, text: &[u8]) -> io::Result<bool> {
     let before = match fs::metadata(&to.path) {
         Ok(before) => Some(before),
@@ -48,7 +49,7 @@ fn mode_of(file: &Metadata) -> u32 {
     file.mode() & 0o7777
 }
 
-/// Whether a file has the mode and the owner that its template asks for.
+/// Returns whether a file has the configured mode and owner.
 fn is_as_asked(file: &Metadata, to: &Destination) -> bool {
     let pairs = [
         (to.mode, mode_of(file)),
@@ -60,7 +61,7 @@ fn is_as_asked(file: &Metadata, to: &Destination) -> bool {
         .all(|(asked, found)| asked.is_none_or(|asked| asked == *found))
 }
 
-/// Only who was asked for has to be: an agent that isn't root can't give the old owner his file back.
+/// Sets the file's owner. Keeping the previous owner is best effort, because it requires root.
 fn own(file: &File, to: &Destination, before: Option<&Metadata>) -> io::Result<()> {
     if let Some(before) = before {
         let _ = fchown(file, Some(before.uid()), Some(before.gid()));
@@ -71,7 +72,7 @@ fn own(file: &File, to: &Destination, before: Option<&Metadata>) -> io::Result<(
     }
 }
 
-/// The file before, under another name.
+/// Hard-links the current file as its backup.
 fn keep(path: &Path) -> io::Result<()> {
     let (backup, aside) = (beside(path, ".bak"), beside(path, ".bak.new"));
     let _ = fs::remove_file(&aside);
@@ -112,14 +113,14 @@ mod tests {
         assert_eq!(mode(&to.path), 0o644);
         assert!(!write(&to, b"one").unwrap());
 
-        // A mode that somebody gave it stays, unless the template says another one.
+        // An existing mode is preserved unless the template sets one.
         fs::set_permissions(&to.path, Permissions::from_mode(0o600)).unwrap();
         assert!(write(&to, b"two").unwrap());
         assert_eq!(mode(&to.path), 0o600);
         to.mode = Some(0o440);
         assert!(write(&to, b"three").unwrap());
         assert_eq!(mode(&to.path), 0o440);
-        // Another mode counts for the same text, too.
+        // A new mode is applied even if the content is unchanged.
         to.mode = Some(0o400);
         assert!(!write(&to, b"three").unwrap());
         assert_eq!(mode(&to.path), 0o400);

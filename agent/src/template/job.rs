@@ -1,4 +1,4 @@
-//! One template that is read and ready to be rendered. Nothing here fetches a secret or writes a file.
+//! A parsed template and its render schedule. This module fetches no secrets and writes no files.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,13 +13,13 @@ use super::language::{Program, Query};
 use super::store::backoff;
 use crate::wait::Backoff;
 
-/// Where the text of a template goes.
+/// Where a template's output goes.
 pub(super) enum Target {
     File(Destination),
     Variable(String),
 }
 
-/// A template, and how far it has come.
+/// A template and its rendering state.
 pub(super) struct Job {
     pub name: String,
     pub program: Arc<Program>,
@@ -29,17 +29,17 @@ pub(super) struct Job {
     pub wait: Option<(Duration, Duration)>,
     pub fatal: bool,
     pub asked: BTreeSet<Query>,
-    /// When it is rendered next, if something has changed.
+    /// When it is next rendered, if a change is pending.
     pub due: Option<Instant>,
-    /// When the first change came that isn't written yet.
+    /// When the first pending change arrived.
     pub changed: Option<Instant>,
-    /// Whether there is a text.
+    /// Whether it has been rendered at least once.
     pub done: bool,
-    /// The waits while it fails.
+    /// Backoff after failed renderings.
     pub backoff: Backoff,
 }
 
-/// Reads all templates of a configuration, or says what is wrong with one.
+/// Reads and parses all templates of a configuration.
 pub(super) fn jobs(config: &TemplateConfig) -> Result<Vec<Job>, String> {
     let files = config.files.iter().map(|one| {
         let target = Target::File(one.file.clone());
@@ -88,7 +88,7 @@ impl Job {
         matches!(self.target, Target::Variable(_))
     }
 
-    /// Is rendered now, or once nothing has changed for a while.
+    /// Schedules a rendering, immediately or after the `wait` debounce.
     pub fn change(&mut self, now: Instant) {
         let first = *self.changed.get_or_insert(now);
         self.due = Some(match self.wait {

@@ -1,4 +1,4 @@
-//! The keys of the stanzas of templates. `docs/agent-configuration.md` is made of these tables.
+//! The keys of the template stanzas. `docs/agent-configuration.md` is generated from these tables.
 
 use std::time::Duration;
 
@@ -14,39 +14,39 @@ pub const TABLES: &[&Table] = &[&TEMPLATE, &COMMANDS, &WAIT, &SETTINGS, &VARIABL
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(86_400);
-const COMMAND: Takes = Takes::Text("string for a shell, or a list: program and arguments");
+const COMMAND: Takes = Takes::Text("shell command, or a list of a program and its arguments");
 const NAMES: Takes = Takes::Text("list of names");
 
 const SOURCE: Key = key(
     "source",
     PATH,
     none,
-    "The file of the template. Either this or `contents`.",
+    "Path to the template file. Set either this or `contents`.",
 );
-const CONTENTS: Key = key("contents", TEXT, none, "The template itself.");
+const CONTENTS: Key = key("contents", TEXT, none, "Inline template text.");
 const LEFT: Key = key(
     "left_delimiter",
     TEXT,
     || "{{".into(),
-    "What an action begins with.",
+    "Left delimiter of template actions.",
 );
 const RIGHT: Key = key(
     "right_delimiter",
     TEXT,
     || "}}".into(),
-    "What it ends with.",
+    "Right delimiter of template actions.",
 );
 const STRICT: Key = key(
     "error_on_missing_key",
     Takes::Flag,
     no,
-    "Whether a key that a secret hasn't got is an error. Otherwise it becomes `<no value>`.",
+    "Treat a missing key as an error instead of rendering `<no value>`.",
 );
 const FATAL: Key = key(
     "error_fatal",
     Takes::Flag,
     || "true".into(),
-    "Whether an error in this template may end the agent, as `exit_on_retry_failure` says.",
+    "Allow errors in this template to stop the agent when `exit_on_retry_failure` is set.",
 );
 const DENIED: Key = key(
     "function_denylist",
@@ -58,48 +58,48 @@ const SANDBOX: Key = key(
     "sandbox_path",
     PATH,
     none,
-    "The only folder of which `file` reads.",
+    "Restrict the `file` function to this directory.",
 );
 
 /// `template`.
 pub const TEMPLATE: Table = Table {
     stanza: "template",
-    about: "A file that is made of secrets. It is written when its text changes, in one step.",
+    about: "Renders secrets to a file. The file is replaced atomically when its content changes.",
     keys: &[
         SOURCE,
         CONTENTS,
-        key("destination", PATH, needed, "The file that is written."),
+        key("destination", PATH, needed, "Path of the output file."),
         key(
             "create_dest_dirs",
             Takes::Flag,
             || "true".into(),
-            "Whether its folder is made, too.",
+            "Create missing parent directories.",
         ),
         key(
             "perms",
             Takes::Text("[file mode](agent-templates.md#file-modes), such as `\"0640\"`"),
-            || "those of the file; 0644 for a new one".into(),
-            "The mode of the file.",
+            || "the existing mode, or 0644 for a new file".into(),
+            "Mode of the file.",
         ),
         key(
             "user",
             TEXT,
-            || "the file's".into(),
-            "Who owns the file: a name or a number.",
+            || "the existing owner".into(),
+            "Owner of the file, as a name or ID.",
         ),
         key(
             "group",
             TEXT,
-            || "the file's".into(),
-            "Its group: a name or a number.",
+            || "the existing group".into(),
+            "Group of the file, as a name or ID.",
         ),
-        key("uid", TEXT, none, "The same as `user`."),
-        key("gid", TEXT, none, "The same as `group`."),
+        key("uid", TEXT, none, "Alias for `user`."),
+        key("gid", TEXT, none, "Alias for `group`."),
         key(
             "backup",
             Takes::Flag,
             no,
-            "Whether the file before stays, with `.bak` behind its name.",
+            "Keep the previous file, with the suffix `.bak`.",
         ),
         LEFT,
         RIGHT,
@@ -110,32 +110,33 @@ pub const TEMPLATE: Table = Table {
             "function_blacklist",
             NAMES,
             none,
-            "The same as `function_denylist`.",
+            "Alias for `function_denylist`.",
         ),
         SANDBOX,
         key(
             "command",
             COMMAND,
             none,
-            "What is run once the file has changed. Several templates with the same command run it once.",
+            "Command to run after the file changes. If several templates have the same \
+             command, it runs once.",
         ),
         key(
             "command_timeout",
             TIME,
             command_time,
-            "How long it may take.",
+            "Timeout of the command.",
         ),
         key(
             "exec",
             Takes::Stanza,
             none,
-            "The same as `command` and `command_timeout`.",
+            "Alternative to `command` and `command_timeout`.",
         ),
         key(
             "wait",
             Takes::Stanza,
             none,
-            "Changes that come together make one new file.",
+            "Delay rendering, to combine several changes into one write.",
         ),
     ],
     foreign: &[],
@@ -150,33 +151,37 @@ fn command_time() -> String {
 /// `template { exec { … } }`.
 pub const COMMANDS: Table = Table {
     stanza: "template: exec",
-    about: "What is run once the file has changed.",
+    about: "Command to run after the file changes.",
     keys: &[
         key("command", COMMAND, needed, "Program and arguments."),
-        key("timeout", TIME, command_time, "How long it may take."),
+        key("timeout", TIME, command_time, "Timeout of the command."),
     ],
     foreign: &[
-        ("env", Refused("the command has the agent's environment")),
-        ("splay", Ignored("the command is run at once")),
+        (
+            "env",
+            Refused("the command inherits the agent's environment"),
+        ),
+        ("splay", Ignored("the command runs immediately")),
     ],
 };
 
 /// `template { wait { … } }`.
 pub const WAIT: Table = Table {
     stanza: "template: wait",
-    about: "Changes that come together make one new file. The first file is written at once.",
+    about: "Delays rendering, to combine several changes into one write. The first rendering \
+         is not delayed.",
     keys: &[
         key(
             "min",
             Takes::Duration(Duration::ZERO, DAY),
             needed,
-            "So long after a change the file is written.",
+            "Time to wait after the latest change.",
         ),
         key(
             "max",
             Takes::Duration(Duration::ZERO, DAY),
             || "4 × `min`".into(),
-            "So long after the first change at the latest.",
+            "Maximum time to wait after the first change.",
         ),
     ],
     foreign: &[],
@@ -185,33 +190,33 @@ pub const WAIT: Table = Table {
 /// `template_config`.
 pub const SETTINGS: Table = Table {
     stanza: "template_config",
-    about: "What holds for all templates.",
+    about: "Settings shared by all templates.",
     keys: &[
         key(
             "exit_on_retry_failure",
             Takes::Flag,
             no,
-            "Whether the agent ends when a secret can't be read after 12 attempts, or a template can't be rendered. \
-             Otherwise it goes on trying.",
+            "Exit when a secret cannot be read after 12 attempts, or a template cannot be \
+             rendered. Otherwise the agent keeps retrying.",
         ),
         key(
             "static_secret_render_interval",
             TIME,
             || tenure_edge::config::keys::duration(Duration::from_millis(TEMPLATE_INTERVAL_MS)),
-            "How often secrets without a lease are read anew.",
+            "Interval for re-reading secrets that have no lease.",
         ),
         key(
             "max_connections_per_host",
             Takes::Number(1, TEMPLATE_CONNECTIONS_MAX),
             || TEMPLATE_CONNECTIONS.to_string(),
-            "How many secrets are read at the same time.",
+            "Maximum number of secrets read concurrently.",
         ),
         key(
             "lease_renewal_threshold",
             Takes::Text("number between 0 and 1"),
             || "0.9".into(),
-            "After which part of its life a leased secret is read again. As long as its lease could be renewed, it \
-             is the same one.",
+            "Fraction of a lease's TTL after which the secret is read again. The same \
+             secret is returned for as long as its lease can be renewed.",
         ),
     ],
     foreign: &[],
@@ -220,7 +225,7 @@ pub const SETTINGS: Table = Table {
 /// `env_template "NAME"`.
 pub const VARIABLE: Table = Table {
     stanza: "env_template \"NAME\"",
-    about: "A variable, made of secrets, of the program that `exec` runs.",
+    about: "Renders secrets to an environment variable of the `exec` child process.",
     keys: &[
         SOURCE, CONTENTS, LEFT, RIGHT, STRICT, FATAL, DENIED, SANDBOX,
     ],
@@ -230,26 +235,26 @@ pub const VARIABLE: Table = Table {
 /// `exec`.
 pub const EXEC: Table = Table {
     stanza: "exec",
-    about: "A program that has the variables of `env_template`. It gets the agent's signals, and when it ends the \
-            agent does so, too, with its exit code.",
+    about: "Runs a child process with the `env_template` variables. The agent forwards signals \
+         to it, and exits with its exit code.",
     keys: &[
         key(
             "command",
-            Takes::Text("list: program and arguments"),
+            Takes::Text("list of a program and its arguments"),
             needed,
-            "The program.",
+            "Program and arguments.",
         ),
         key(
             "restart_on_secret_changes",
             Takes::Text("`always` or `never`"),
             || "always".into(),
-            "Whether it is started anew when a variable changes.",
+            "Whether to restart the process when a variable changes.",
         ),
         key(
             "restart_stop_signal",
-            Takes::Text("name of a signal"),
+            Takes::Text("signal name"),
             || "SIGTERM".into(),
-            "What it is told to end with then.",
+            "Signal that stops the process for a restart.",
         ),
     ],
     foreign: &[],

@@ -1,5 +1,6 @@
-//! Files and variables that are made of secrets. `language` says what a template means, `store` has what they ask
-//! for, and `run` puts both together. Reads nothing but through the agent's own proxy.
+//! Renders secrets to files and environment variables. `language` evaluates templates, `store`
+//! fetches the secrets that they use, and `run` connects the two. All secrets are read through the
+//! agent's own proxy.
 
 mod child;
 mod command;

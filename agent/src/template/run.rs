@@ -1,5 +1,5 @@
-//! Renders all templates, again and again: a template whose secrets have changed is rendered anew, its file written
-//! if the text is another one, and then its command is run.
+//! The render loop. When a template's secrets change, it is rendered again. If the output differs,
+//! the file is written and the template's command runs.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -28,24 +28,24 @@ use crate::wait::until;
 
 const LOG: &str = "tenure_agent::template::server";
 
-/// Why the agent has nothing more to render.
+/// The reason that rendering stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It was told to stop.
+    /// The agent is shutting down.
     Stopped,
-    /// `exit_after_auth`: all is written, and all commands were run.
+    /// `exit_after_auth`: all files are written and all commands have run.
     Rendered,
-    /// The program of `exec` ended with this code.
+    /// The `exec` child process exited with this code.
     Exited(i32),
 }
 
-/// Why templates end the agent.
+/// A template error that stops the agent.
 #[derive(Debug, thiserror::Error)]
 pub enum TemplateError {
-    /// A template can't be read, or has failed and `exit_on_retry_failure` is set.
+    /// A template is invalid, or it failed and `exit_on_retry_failure` is set.
     #[error("{0}")]
     Failed(String),
-    /// The program of `exec`.
+    /// The `exec` child process could not be run.
     #[error("exec: {0}")]
     Exec(String),
 }
@@ -63,11 +63,12 @@ struct Renderer<U> {
     failure: Option<String>,
 }
 
-/// Renders templates until it is told to stop, or `once` until all are there. Leases that have ended come by their
-/// ids, tokens by their accessors. Of each later configuration the files and the settings are taken over.
+/// Renders templates until `stop` is cancelled or, if `once` is set, until all are written.
+/// `terminations` reports the IDs of leases and the accessors of tokens that expired or were
+/// revoked. A reloaded configuration replaces the file templates and settings.
 ///
 /// # Errors
-/// A template can't be read, or something failed that ends the agent.
+/// A template is invalid, or a fatal error occurred.
 pub async fn run<U: Upstream>(
     mut configs: watch::Receiver<TemplateConfig>,
     upstream: U,
@@ -106,7 +107,7 @@ pub async fn run<U: Upstream>(
             if !runs {
                 return rendered;
             }
-            // The program ends with the agent.
+            // Stop the child process together with the agent.
             ends.cancel();
             let code = child.await;
             rendered?;
@@ -124,7 +125,7 @@ impl<U: Upstream> Renderer<U> {
         once: bool,
         stop: &CancellationToken,
     ) -> Result<Ended, TemplateError> {
-        // Without a token each secret would be refused.
+        // Wait for a token, without which every read would be denied.
         tokio::select! {
             () = stop.cancelled() => return Ok(Ended::Stopped),
             session = sessions.wait_for(Option::is_some) => {
@@ -161,7 +162,7 @@ impl<U: Upstream> Renderer<U> {
                 }
                 lease = ended.recv(), if leases => match lease {
                     Ok(lease) => self.store.lease_ended(&lease, Instant::now()),
-                    // Which have ended meanwhile shows when all are looked at.
+                    // Events were missed, so recheck all leases.
                     Err(RecvError::Lagged(_)) => self.store.refresh(Instant::now()),
                     Err(RecvError::Closed) => leases = false,
                 },
@@ -170,7 +171,8 @@ impl<U: Upstream> Renderer<U> {
         }
     }
 
-    /// Takes over the files of another configuration. Secrets that are still asked for stay as they are, on their leases.
+    /// Replaces the file templates with the reloaded ones. Secrets that are still used keep their
+    /// leases.
     fn reload(&mut self) {
         let mut config = self.configs.borrow().clone();
         config.variables.clear();
@@ -183,10 +185,10 @@ impl<U: Upstream> Renderer<U> {
                 }
                 self.jobs.splice(0..0, files);
                 self.store.settings = config.settings;
-                tracing::info!(target: LOG, "the templates were read again");
+                tracing::info!(target: LOG, "reloaded the templates");
             }
             Err(problem) => {
-                tracing::error!(target: LOG, "the old templates stay in force: {problem}")
+                tracing::error!(target: LOG, "failed to reload the templates; keeping the previous ones: {problem}")
             }
         }
     }
@@ -214,13 +216,13 @@ impl<U: Upstream> Renderer<U> {
                     let failure = format!("{query}: {problem}, after {failures} attempts");
                     self.failure = Some(failure);
                 } else if once && failures == 1 {
-                    tracing::info!(target: LOG, "the agent ends once {query} is there");
+                    tracing::info!(target: LOG, "waiting for {query} before exiting");
                 }
             }
         }
     }
 
-    /// Renders what is due. What it asks for is fetched, and nothing else any longer.
+    /// Renders the templates that are due, and updates the set of secrets to fetch.
     async fn render_due(&mut self) {
         let mut any = false;
         for at in 0..self.jobs.len() {
@@ -282,7 +284,8 @@ impl<U: Upstream> Renderer<U> {
                 let to = to.clone();
                 let written = tokio::task::spawn_blocking(move || file::write(&to, &text)).await;
                 let written = written.map_err(|error| error.to_string())?;
-                let changed = written.map_err(|error| format!("can't be written: {error}"))?;
+                let changed =
+                    written.map_err(|error| format!("failed to write the file: {error}"))?;
                 (job.done, job.backoff) = (true, backoff());
                 if changed {
                     tracing::info!(target: LOG, "rendered {}", job.name);
@@ -293,7 +296,7 @@ impl<U: Upstream> Renderer<U> {
             }
             Target::Variable(name) => {
                 if text.contains(&0) {
-                    return Err("a variable can't hold a zero byte".to_owned());
+                    return Err("an environment variable cannot contain a NUL byte".to_owned());
                 }
                 (job.done, job.backoff) = (true, backoff());
                 let text = OsString::from_vec(text);
@@ -308,7 +311,8 @@ impl<U: Upstream> Renderer<U> {
         Ok(())
     }
 
-    /// One command after the other, and none while templates are still being written.
+    /// Starts the next queued command. Commands run one at a time, after the due templates are
+    /// written.
     fn start_command(&mut self) {
         if self.running.is_none()
             && let Some(command) = self.waiting.pop_front()
@@ -328,7 +332,7 @@ impl<U: Upstream> Renderer<U> {
             let name = command.name();
             tracing::error!(target: LOG, "command {name}: {problem}");
             if once {
-                // Whoever waits for the end is told.
+                // Report the failure through the agent's exit status.
                 self.failure = Some(format!("command {name}: {problem}"));
             }
         }

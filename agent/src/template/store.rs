@@ -1,4 +1,5 @@
-//! What templates have asked for: fetched once for all of them, and again in time.
+//! The secrets that templates use. Each is fetched once for all templates, and refreshed on
+//! schedule.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -19,28 +20,28 @@ use crate::wait::{Backoff, part};
 
 type Fetching = Pin<Box<dyn Future<Output = (Query, Result<Fetched, String>)> + Send>>;
 
-/// What happened to an entry.
+/// The result of a fetch.
 #[derive(Debug)]
 pub(super) enum News {
-    /// There is another answer.
+    /// The value changed.
     Changed(Query),
-    /// It is the same one.
+    /// The value is unchanged.
     Same,
-    /// There was none, for the so many-th time in a row.
+    /// The fetch failed. Includes the number of consecutive failures.
     Failed(Query, u32, String),
 }
 
 struct Entry {
-    /// When it is fetched, and nothing while that goes on.
+    /// When it is next fetched, or `None` during a fetch.
     due: Option<Instant>,
-    /// When it was fetched last.
+    /// When it was last fetched.
     fetched: Option<Instant>,
     failures: u32,
     backoff: Backoff,
     meanwhile: Meanwhile,
 }
 
-/// What has happened since a fetch began: its answer may be out of date when it comes.
+/// Events during a fetch, which may make its result stale.
 #[derive(Default)]
 struct Meanwhile {
     refreshed: bool,
@@ -74,7 +75,7 @@ impl<U: Upstream> Store<U> {
         self.known.contains_key(query)
     }
 
-    /// Has this and no more: what no template asks for any longer is forgotten.
+    /// Sets the queries to track, and drops all others.
     pub fn want(&mut self, wanted: &BTreeSet<Query>, now: Instant) {
         self.entries.retain(|query, _| wanted.contains(query));
         if self.known.keys().any(|query| !wanted.contains(query)) {
@@ -94,7 +95,8 @@ impl<U: Upstream> Store<U> {
         }
     }
 
-    /// Fetches soon what is on a lease, or failed: another login is in force, whose rights are others.
+    /// Schedules leased and failed queries for an immediate fetch. Used after a new login, whose
+    /// permissions may differ.
     pub fn refresh(&mut self, now: Instant) {
         for (query, entry) in &mut self.entries {
             let leased = self
@@ -109,8 +111,8 @@ impl<U: Upstream> Store<U> {
         }
     }
 
-    /// Fetches soon what was on a lease that has ended; but a moment after the last time, so that leases which end
-    /// as soon as they are made don't make a new user of a database each few milliseconds.
+    /// Schedules a refetch of the secret with this lease. A minimum interval applies, so that
+    /// leases that are revoked immediately do not create a database user every few milliseconds.
     pub fn lease_ended(&mut self, lease: &Arc<str>, now: Instant) {
         for (query, entry) in &mut self.entries {
             let known = self.known.get(query).and_then(lease_of);
@@ -124,7 +126,7 @@ impl<U: Upstream> Store<U> {
         }
     }
 
-    /// Begins to fetch what is due, and gives when the next is.
+    /// Starts the fetches that are due, and returns when the next one is.
     pub fn start(&mut self, now: Instant) -> Option<Instant> {
         let mut next: Option<Instant> = None;
         for (query, entry) in &mut self.entries {
@@ -145,7 +147,7 @@ impl<U: Upstream> Store<U> {
         next
     }
 
-    /// Waits for the next answer. Nothing is lost when it is no longer waited for.
+    /// Waits for the next fetch to finish. Cancel safe.
     pub async fn news(&mut self) -> News {
         let Some((query, fetched)) = self.running.next().await else {
             return std::future::pending().await;
@@ -190,20 +192,20 @@ impl<U: Upstream> Store<U> {
     }
 }
 
-/// How long an answer is good. Agents that began together don't ask together.
+/// Returns the delay until the next fetch, with jitter to spread out agents that started together.
 fn wait(lasts: Lasts, settings: &Settings) -> Duration {
     let about = |time: Duration| time - part(time / 10);
     let wait = match lasts {
         Lasts::Open => about(settings.interval),
         Lasts::Leased(time) => about(time.mul_f64(settings.threshold)),
-        // The server needs a moment to make the next one.
+        // Give the server time to complete the rotation.
         Lasts::Until(time) => time + Duration::from_secs(1),
         Lasts::File => Duration::from_millis(TEMPLATE_FILE_MS),
     };
     wait.max(Duration::from_secs(1))
 }
 
-/// The waits between attempts to read a secret, or to write a file.
+/// Returns the backoff for failed secret reads and file writes.
 pub(super) fn backoff() -> Backoff {
     Backoff::new(
         Duration::from_millis(TEMPLATE_RETRY_MS),

@@ -1,4 +1,4 @@
-//! Templates against an upstream that tests set: what is fetched, written and run, and when.
+//! Tests of templates against a fake upstream: what is fetched, written and run, and when.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,7 +21,7 @@ use super::store::Store;
 use super::{Ended, TemplateError, Upstream, run};
 use crate::session::Session;
 
-/// Paths, and what is read there.
+/// A fake upstream that maps paths to responses.
 #[derive(Clone, Default)]
 struct Fake(Arc<Mutex<BTreeMap<String, Json>>>);
 
@@ -91,7 +91,7 @@ fn read(text: &str) -> Result<TemplateConfig, ConfigError> {
 }
 
 impl Agent {
-    /// `@` is the folder of the test.
+    /// Starts the renderer. `@` in `config` stands for the test's directory.
     fn start(fake: &Fake, once: bool, config: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let config = read(&config.replace('@', folder.path().to_str().unwrap())).unwrap();
@@ -139,7 +139,7 @@ impl Agent {
             if self.text(file) == wanted {
                 return;
             }
-            assert!(!self.task.is_finished(), "it ended");
+            assert!(!self.task.is_finished(), "the renderer exited");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         panic!("{file} is {:?}, not {wanted:?}", self.text(file));
@@ -175,7 +175,7 @@ async fn a_file_follows_its_secret_and_one_command_is_for_all() {
           destination = "@/late"
         }"#,
     );
-    // A secret that isn't there yet holds up nothing else.
+    // A missing secret does not block other templates.
     agent.becomes("first", "one").await;
     agent.becomes("second", "2 one").await;
     agent.becomes("runs", "x\n").await;
@@ -186,7 +186,7 @@ async fn a_file_follows_its_secret_and_one_command_is_for_all() {
     agent.fake.kv("secret/data/a", "two");
     agent.becomes("first", "two").await;
     agent.becomes("runs", "x\nx\n").await;
-    // A secret that was deleted leaves the file as it is.
+    // Deleting a secret leaves the file unchanged.
     agent.fake.0.lock().unwrap().clear();
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     assert_eq!(agent.text("first"), "two");
@@ -194,7 +194,7 @@ async fn a_file_follows_its_secret_and_one_command_is_for_all() {
     assert_eq!(agent.ends().await.unwrap(), Ended::Stopped);
 }
 
-/// Time runs by itself while nothing else does.
+/// Uses paused time, which advances whenever all tasks are idle.
 #[tokio::test(start_paused = true)]
 async fn a_lease_that_ends_makes_a_new_file() {
     let fake = Fake::default();
@@ -213,10 +213,11 @@ async fn a_lease_that_ends_makes_a_new_file() {
     agent.leases.send("another".into()).unwrap();
     agent.leases.send("one".into()).unwrap();
     agent.becomes("file", "two").await;
-    // Soon, but not at once: leases that end as they are made would follow one another without a pause.
+    // The refetch is prompt but rate-limited, in case leases are revoked as soon as they are
+    // issued.
     let passed = before.elapsed();
     assert!((1..5).contains(&passed.as_secs()), "{passed:?}");
-    // Nobody tells of the end of this one: it is read again before.
+    // Without an event, the secret is read again before its lease expires.
     agent.fake.lease("three", 3_600);
     agent.becomes("file", "three").await;
     let passed = before.elapsed().as_secs();
@@ -318,7 +319,7 @@ async fn a_program_gets_secrets_as_variables() {
     fake.lease("two", 3_600);
     agent.leases.send("one".into()).unwrap();
     agent.becomes("seen", "one\ntwo\n").await;
-    // Told to stop, it ends the program by a signal: 128 and its number.
+    // On shutdown the child gets SIGTERM, so the exit code is 128 + 15.
     assert_eq!(agent.ends().await.unwrap(), Ended::Exited(143));
 
     let agent = Agent::start(&fake, false, &config("exit 9", ""));
@@ -331,15 +332,15 @@ fn stanzas_say_what_is_wrong_with_them() {
     for (text, wanted) in [
         (
             "template { destination = \"/a\" }".to_owned(),
-            "source: is needed, or contents",
+            "source: is required unless contents is set",
         ),
         (
             "template { contents = \"a\" }".to_owned(),
-            "destination: is needed",
+            "destination: is required",
         ),
         (
             format!("template {{ {file} source = \"b\" }}"),
-            "don't go together",
+            "cannot be combined with contents",
         ),
         (
             format!("template {{ {file} perms = \"rw\" }}"),
@@ -347,11 +348,11 @@ fn stanzas_say_what_is_wrong_with_them() {
         ),
         (
             format!("template {{ {file} command = [] }}"),
-            "command: is empty",
+            "command: must not be empty",
         ),
         (
             format!("template {{ {file} wait {{ min = \"5s\"\n max = \"1s\" }} }}"),
-            "max: is less than min",
+            "max: must not be less than min",
         ),
         (
             format!("template {{ {file} nope = 1 }}"),
@@ -359,15 +360,15 @@ fn stanzas_say_what_is_wrong_with_them() {
         ),
         (
             "env_template { contents = \"a\" }".to_owned(),
-            "env_template: needs a type",
+            "env_template: requires a type",
         ),
         (
             "env_template \"A\" { contents = \"a\" }".to_owned(),
-            "needs a program",
+            "is required when env_template is set",
         ),
         (
             "exec { command = [\"a\"]\n restart_stop_signal = \"SIGNOPE\" }".to_owned(),
-            "is no signal",
+            "is not a supported stop signal",
         ),
         ("exec { command = [\"a\"] }".to_owned(), "env_template"),
         ("exec { command = \"a\" }".to_owned(), "must be a list"),

@@ -52,7 +52,9 @@ pub enum LogError {
     )]
     VoteLost,
     /// The entry at the marker's index differs from the one that was fsynced.
-    #[error("the log entry at index {index} has term {found}, but the marker records term {marker}")]
+    #[error(
+        "the log entry at index {index} has term {found}, but the marker records term {marker}"
+    )]
     Mismatch {
         /// Index of the entry.
         index: u64,

@@ -44,7 +44,9 @@ impl Node {
             .ok_or_else(|| Status::unavailable("this node does not belong to a cluster yet"))?;
         let forwarded = !request.forwarded_public_key.is_empty();
         if forwarded && from_member.is_none() {
-            return Err(Status::permission_denied("only members may forward a join request"));
+            return Err(Status::permission_denied(
+                "only members may forward a join request",
+            ));
         }
         if core.leadership().is_none() {
             if forwarded {
@@ -78,7 +80,11 @@ impl Node {
                 gate.verify(&member.public_key, proof, now_ms)?;
                 None
             }
-            None => return Err(Status::invalid_argument("the join request has no credentials")),
+            None => {
+                return Err(Status::invalid_argument(
+                    "the join request has no credentials",
+                ));
+            }
         };
         check_joining_node(core, &request)?;
         self.check_name(core, &member).await?;

@@ -214,7 +214,8 @@ impl Node {
             peer_address: self.shared.config.peer_address.clone(),
         };
         let answer = timeout(POLL_WAIT, client.status(request)).await;
-        let answer = answer.map_err(|_| Status::deadline_exceeded("the peer did not respond"))??;
+        let answer =
+            answer.map_err(|_| Status::deadline_exceeded("the peer did not respond"))??;
         let answer = answer.into_inner();
         self.shared.peers.hear_of(&answer.found);
         Ok(PeerSample {
@@ -357,7 +358,9 @@ impl Node {
         let votes = core.voters().contains(&core.identity.node_id);
         let sealed = !self.shared.unsealed.load(Ordering::Acquire);
         if votes && sealed && !core.is_single_voter() && !self.defers_election(core) {
-            tracing::info!("no leader has been elected; standing for election although this node is sealed");
+            tracing::info!(
+                "no leader has been elected; standing for election although this node is sealed"
+            );
             let _ = core.raft.trigger().elect(true).await;
         }
     }

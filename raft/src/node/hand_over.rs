@@ -90,7 +90,10 @@ impl Node {
             if self.leadership_left(core, leadership).await {
                 return Ok(candidate);
             }
-            tracing::warn!(to = candidate, "the leadership transfer's target did not take over");
+            tracing::warn!(
+                to = candidate,
+                "the leadership transfer's target did not take over"
+            );
             outcome = HandOverError::Failed;
         }
         if outcome == HandOverError::Failed {

@@ -256,7 +256,9 @@ impl Node {
         if let Some(token) = &token
             && joined.cluster_id != token.cluster_id.as_slice()
         {
-            return Err(JoinError::Refused("the cluster ID does not match the join token".to_owned()));
+            return Err(JoinError::Refused(
+                "the cluster ID does not match the join token".to_owned(),
+            ));
         }
         if let (JoinCredential::Quorum(solver), Some(answer)) = (credential, answer) {
             let cluster_id = cluster_id(&joined)?;

@@ -133,7 +133,9 @@ impl PeerHandler for Node {
     ) -> Result<wire::HandOverResponse, Status> {
         // A member may request leadership only for itself.
         if request.node_id != from {
-            return Err(Status::permission_denied("a member may request leadership only for itself"));
+            return Err(Status::permission_denied(
+                "a member may request leadership only for itself",
+            ));
         }
         let accepted = Node::hand_over(self, Some(from)).await.is_ok();
         Ok(wire::HandOverResponse { accepted })

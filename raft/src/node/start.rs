@@ -173,7 +173,8 @@ impl Node {
             Some(_) => return Err(StartError::Initialized),
             None => {
                 let mut cluster_id = [0; 16];
-                aws_lc_rs::rand::fill(&mut cluster_id).map_err(|_| failed(&"failed to generate random bytes"))?;
+                aws_lc_rs::rand::fill(&mut cluster_id)
+                    .map_err(|_| failed(&"failed to generate random bytes"))?;
                 let identity = NodeIdentity {
                     cluster_id,
                     node_id: FIRST_NODE_ID,

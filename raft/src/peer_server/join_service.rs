@@ -35,16 +35,18 @@ impl Service {
             Some(_) => Claim::Any,
             None => Claim::Common,
         };
-        self.calls
-            .take(from, claim)
-            .map_err(|_| Status::resource_exhausted("too many nodes are joining at once; try again"))
+        self.calls.take(from, claim).map_err(|_| {
+            Status::resource_exhausted("too many nodes are joining at once; try again")
+        })
     }
 }
 
 fn key_of(extensions: &Extensions) -> Result<Bytes, Status> {
     match extensions.get::<PeerKey>() {
         Some(PeerKey(key)) => Ok(key.clone()),
-        None => Err(Status::unauthenticated("the connection has no authenticated key")),
+        None => Err(Status::unauthenticated(
+            "the connection has no authenticated key",
+        )),
     }
 }
 

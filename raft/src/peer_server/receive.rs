@@ -86,7 +86,9 @@ impl Receiver {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(before) = current.as_ref() {
             if before.vote.leader_id.term > vote.leader_id.term {
-                return Err(Status::aborted("a newer leader is already sending a snapshot"));
+                return Err(Status::aborted(
+                    "a newer leader is already sending a snapshot",
+                ));
             }
             before.superseded.cancel();
         }

@@ -185,7 +185,9 @@ impl Staging {
 
     fn begin_file(&mut self, file: &SnapshotFile) -> Result<(), ImportError> {
         if self.receiving.is_some() {
-            return Err(ImportError::Unexpected("a new file before the previous one ended"));
+            return Err(ImportError::Unexpected(
+                "a new file before the previous one ended",
+            ));
         }
         if !is_snapshot_file(&file.name) {
             return Err(ImportError::FileName);
@@ -228,9 +230,7 @@ impl Staging {
 
     fn end_file(&mut self, checksum: u32) -> Result<(), ImportError> {
         let Some(receiving) = self.receiving.take() else {
-            return Err(ImportError::Unexpected(
-                "a file end without a file",
-            ));
+            return Err(ImportError::Unexpected("a file end without a file"));
         };
         if receiving.left_bytes != 0 {
             return Err(ImportError::Size("a file is shorter than declared"));
@@ -244,7 +244,9 @@ impl Staging {
 
     fn end(&mut self) -> Result<(), ImportError> {
         if self.receiving.is_some() {
-            return Err(ImportError::Unexpected("the end marker before the last file ended"));
+            return Err(ImportError::Unexpected(
+                "the end marker before the last file ended",
+            ));
         }
         if self.files_left != 0 || self.bytes_left != 0 {
             return Err(ImportError::Size("fewer files or bytes than declared"));

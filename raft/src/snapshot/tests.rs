@@ -254,7 +254,10 @@ async fn a_received_snapshot_that_is_not_installed_goes() {
     drop(received);
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
     while path.exists() {
-        assert!(std::time::Instant::now() < deadline, "the directory was not removed");
+        assert!(
+            std::time::Instant::now() < deadline,
+            "the directory was not removed"
+        );
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
 }

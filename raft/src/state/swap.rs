@@ -158,7 +158,9 @@ fn write_tables(
         Ok(())
     })?;
     if summary.sha256.as_slice() != swap.sha256.as_ref() {
-        return Err(StateError::Staged("its digest does not match the log entry".to_owned()));
+        return Err(StateError::Staged(
+            "its digest does not match the log entry".to_owned(),
+        ));
     }
     tables.finish()
 }
@@ -174,10 +176,7 @@ struct Tables<'a> {
 
 impl Tables<'_> {
     fn put(&mut self, record: &BackupRecord) -> Result<(), StateError> {
-        debug_assert!(
-            crosses(&record.key),
-            "the decoder rejects all other keys"
-        );
+        debug_assert!(crosses(&record.key), "the decoder rejects all other keys");
         let full = |open: &SstFileWriter<'_>| open.file_size() >= RESTORE_TABLE_BYTES;
         if self.open.as_ref().is_some_and(full) {
             self.close()?;

@@ -199,7 +199,10 @@ async fn a_removed_member_is_refused_at_once_and_its_streams_end() {
     })
     .await
     .unwrap();
-    soon("a response", answers.message()).await.unwrap().unwrap();
+    soon("a response", answers.message())
+        .await
+        .unwrap()
+        .unwrap();
 
     b.peers.update(&members(&[&b]));
     let ended = soon("the stream ends", answers.message()).await;

@@ -66,7 +66,9 @@ async fn appends_are_answered_in_order_and_end_with_their_requests() {
         .await
         .unwrap();
     assert_eq!(
-        soon("the response", answers.collect::<Vec<_>>()).await.len(),
+        soon("the response", answers.collect::<Vec<_>>())
+            .await
+            .len(),
         1
     );
     a.stop().await;

@@ -159,7 +159,8 @@ impl Aws {
     pub(super) async fn prove(&mut self) -> Result<Proof, String> {
         let keys = self.keys().await?;
         let data = login(&keys, &self.role, &self.region, &self.header_value);
-        let data = data.map_err(|problem| format!("failed to sign the login request: {problem}"))?;
+        let data =
+            data.map_err(|problem| format!("failed to sign the login request: {problem}"))?;
         self.known = Some(keys.id);
         Ok(Proof::Login {
             path: "login".to_owned(),

@@ -24,7 +24,11 @@ fn keep(name: &str, answer: &Answer) {
         fs::write(&file, &pod).unwrap();
     }
     let kept = fs::read_to_string(&file).unwrap_or_default();
-    assert!(kept == pod, "{} is out of date: run `make docs`", file.display());
+    assert!(
+        kept == pod,
+        "{} is out of date: run `make docs`",
+        file.display()
+    );
 }
 
 /// Asserts that the agent loads its generated configuration without errors or warnings.

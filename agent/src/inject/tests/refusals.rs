@@ -28,7 +28,11 @@ fn refusals_name_the_annotation() {
             "could send the token to any server",
         ),
         ("namespace", json!("team-a"), "namespaces are not supported"),
-        ("agent-run-as-user", json!("root"), "is not a non-negative integer"),
+        (
+            "agent-run-as-user",
+            json!("root"),
+            "is not a non-negative integer",
+        ),
         ("agent-limits-mem", json!("64 MB"), "is not a quantity"),
         ("agent-limits-cpu", json!("-1"), "is not a quantity"),
         ("auth-min-backoff", json!("soon"), "is not a duration"),
@@ -99,7 +103,11 @@ fn refusals_name_the_annotation() {
             "add, replace",
         ),
         ("agent-json-patch", json!(deep), "at most 16 segments"),
-        ("agent-init-json-patch", json!(many), "at most 100 operations"),
+        (
+            "agent-init-json-patch",
+            json!(many),
+            "at most 100 operations",
+        ),
         (
             "template-lease-renewal-threshold",
             json!("90"),
@@ -117,7 +125,9 @@ fn refusals_name_the_annotation() {
         .set("/request/namespace", "kube-system".into())
         .ask();
     assert!(
-        system.refusal().contains("not allowed in namespace kube-system"),
+        system
+            .refusal()
+            .contains("not allowed in namespace kube-system"),
         "{}",
         system.refusal()
     );

@@ -1,10 +1,10 @@
-//! Texts of the language are UTF-8, but secrets may be any bytes: keystores, for example. A byte that isn't UTF-8
-//! becomes one of the last characters that there are, which nobody uses, and a byte again in the file.
+//! Carries binary secrets, such as keystores, through the language's UTF-8 strings. Each invalid
+//! byte maps to one of the last 256 private-use code points, and back to a byte on output.
 
-/// The character of byte 0.
+/// The code point for byte 0.
 const FIRST: u32 = 0x10_ff00;
 
-/// Any bytes as a text of the language.
+/// Converts arbitrary bytes to a template string.
 pub fn to_text(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

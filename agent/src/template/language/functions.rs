@@ -1,4 +1,4 @@
-//! The list of all functions, from which `docs/agent-templates.md` is made, too.
+//! The registry of template functions. `docs/agent-templates.md` is generated from it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,21 +9,21 @@ use gotmpl::Value;
 use super::pass::Pass;
 use super::{encodings, lists, numbers, printf, scratch, sources, sprig, texts};
 
-/// What a function gives, or what is wrong with what it was given. Errors never hold values, which may be secrets.
+/// A function's result. Errors never include argument values, which may be secrets.
 pub type Called = Result<Value, String>;
 
-/// A function of the language.
+/// A template function.
 pub struct Function {
     /// Its name.
     pub name: &'static str,
-    /// How it is called, and what it gives.
+    /// Its usage and description.
     pub about: &'static str,
-    /// How many values it takes, at least and at most.
+    /// The minimum and maximum number of arguments.
     takes: (usize, usize),
     run: fn(&Pass, Args<'_>) -> Called,
 }
 
-/// As many values as there are.
+/// No limit on the number of arguments.
 pub(super) const ANY: usize = usize::MAX;
 
 pub(super) const fn function(
@@ -44,22 +44,24 @@ impl Function {
     pub(super) fn call(&self, pass: &Pass, values: &[Value]) -> Called {
         let (least, most) = self.takes;
         match values.len() {
-            count if count < least => Err(format!("needs {least} values, and got {count}")),
-            count if count > most => Err(format!("takes {most} values, and got {count}")),
+            count if count < least => {
+                Err(format!("expects at least {least} arguments, got {count}"))
+            }
+            count if count > most => Err(format!("expects at most {most} arguments, got {count}")),
             _ => (self.run)(pass, Args(values)),
         }
     }
 }
 
-/// All functions, in groups with titles.
+/// All functions, in titled groups.
 pub const GROUPS: &[(&str, &[Function])] = &[
-    ("Secrets and surroundings", sources::FUNCTIONS),
-    ("Texts", texts::FUNCTIONS),
+    ("Secrets and environment", sources::FUNCTIONS),
+    ("Strings", texts::FUNCTIONS),
     ("Lists and maps", lists::FUNCTIONS),
-    ("Formats, encodings, hashes", encodings::FUNCTIONS),
+    ("Formats, encodings and hashes", encodings::FUNCTIONS),
     ("Numbers", numbers::FUNCTIONS),
-    ("Notes within a template", scratch::FUNCTIONS),
-    ("Of Sprig", sprig::FUNCTIONS),
+    ("Scratch storage", scratch::FUNCTIONS),
+    ("Sprig functions", sprig::FUNCTIONS),
 ];
 
 pub(super) fn all() -> impl Iterator<Item = &'static Function> {
@@ -67,9 +69,9 @@ pub(super) fn all() -> impl Iterator<Item = &'static Function> {
     groups.chain([&printf::PRINTF])
 }
 
-/// What Consul-Template knows and Tenure doesn't offer, and why.
+/// Consul Template functions that Tenure does not support, with the reason.
 pub const REFUSED: &[(&[&str], &str)] = &[
-    (&["pkiCert", "pkiSign"], "there is no pki engine yet"),
+    (&["pkiCert", "pkiSign"], "Tenure has no PKI engine yet"),
     (
         &[
             "byKey",
@@ -96,7 +98,7 @@ pub const REFUSED: &[(&[&str], &str)] = &[
             "services",
             "tree",
         ],
-        "it is Consul's, and the agent reads secrets alone",
+        "it queries Consul, and the agent reads only secrets",
     ),
     (
         &[
@@ -107,23 +109,23 @@ pub const REFUSED: &[(&[&str], &str)] = &[
             "nomadVarList",
             "nomadVarListSafe",
         ],
-        "it is Nomad's, and the agent reads secrets alone",
+        "it queries Nomad, and the agent reads only secrets",
     ),
     (
         &["plugin"],
-        "templates run no programs: command does, once a file is written",
+        "templates cannot run programs; use command to run one after the file is written",
     ),
     (
         &["writeToFile"],
-        "a template writes its destination alone: add a template stanza for the other file",
+        "a template writes only its destination; add a template stanza for the other file",
     ),
     (
         &["spew_dump", "spew_printf", "spew_sdump", "spew_sprintf"],
-        "it shows the inside of Go's values: toJSONPretty shows what there is",
+        "it dumps Go internals; use toJSONPretty to inspect a value",
     ),
 ];
 
-/// What a function was given.
+/// A function's arguments.
 #[derive(Clone, Copy)]
 pub struct Args<'a>(pub(super) &'a [Value]);
 
@@ -132,7 +134,7 @@ impl<'a> Args<'a> {
         self.0.len()
     }
 
-    /// The value at a place; the last one is what comes through a pipe.
+    /// Returns the argument at `at`. A piped value is the last argument.
     pub(super) fn value(self, at: usize) -> &'a Value {
         self.0.get(at).unwrap_or(&Value::Nil)
     }
@@ -144,11 +146,11 @@ impl<'a> Args<'a> {
     pub(super) fn text(self, at: usize) -> Result<Cow<'a, str>, String> {
         match self.value(at) {
             Value::String(text) => Ok(Cow::Borrowed(text)),
-            Value::Nil => Err(format!("value {} is missing, and has to be a text", at + 1)),
+            Value::Nil => Err(format!("argument {} is missing; expected a string", at + 1)),
             Value::List(_) | Value::Map(_) | Value::Function(_) => {
                 let kind = self.value(at).type_name();
                 Err(format!(
-                    "value {} is a {kind}, and has to be a text",
+                    "argument {} must be a string, not a {kind}",
                     at + 1
                 ))
             }
@@ -163,23 +165,23 @@ impl<'a> Args<'a> {
             Value::String(text) => text.trim().parse().ok(),
             _ => None,
         };
-        number.ok_or_else(|| format!("value {} has to be a whole number", at + 1))
+        number.ok_or_else(|| format!("argument {} must be an integer", at + 1))
     }
 
-    /// A number that isn't negative, and not above a bound.
+    /// Returns an integer argument between 0 and `max`.
     pub(super) fn count(self, at: usize, most: usize) -> Result<usize, String> {
         let count = usize::try_from(self.number(at)?).ok();
         let count = count.filter(|count| *count <= most);
-        count.ok_or_else(|| format!("value {} has to be between 0 and {most}", at + 1))
+        count.ok_or_else(|| format!("argument {} must be between 0 and {most}", at + 1))
     }
 
-    /// Nothing is an empty list.
+    /// Returns a list argument. Nil counts as an empty list.
     pub(super) fn list(self, at: usize) -> Result<&'a [Value], String> {
         match self.value(at) {
             Value::List(list) => Ok(list),
             Value::Nil => Ok(&[]),
             other => Err(format!(
-                "value {} is a {}, and has to be a list",
+                "argument {} must be a list, not a {}",
                 at + 1,
                 other.type_name()
             )),
@@ -190,7 +192,7 @@ impl<'a> Args<'a> {
         match self.value(at) {
             Value::Map(map) => Ok(map),
             other => Err(format!(
-                "value {} is a {}, and has to be a map",
+                "argument {} must be a map, not a {}",
                 at + 1,
                 other.type_name()
             )),

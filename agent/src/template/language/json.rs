@@ -1,11 +1,11 @@
-//! JSON as Go writes it.
+//! JSON conversion for templates. The output matches Go's encoder.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
 
 use gotmpl::Value;
 
-/// Data of JSON as the language has it.
+/// Converts JSON to a template value.
 pub fn read(value: &serde_json::Value) -> Value {
     match value {
         serde_json::Value::Null => Value::Nil,
@@ -61,7 +61,7 @@ impl Writer {
                 });
             }
             scalar => {
-                // Writing to a string can't fail.
+                // Writing to a `String` cannot fail.
                 let _ = write!(self.text, "{scalar}");
             }
         }
@@ -115,7 +115,8 @@ impl Writer {
     }
 }
 
-/// Without a fraction that is zero; large and small ones with an exponent.
+/// Formats a float as Go does: without a zero fraction, and with an exponent if very large or
+/// small.
 pub(super) fn float(number: f64) -> String {
     let size = number.abs();
     if size != 0.0 && !(1e-6..1e21).contains(&size) {

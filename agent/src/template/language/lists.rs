@@ -1,4 +1,4 @@
-//! Functions of lists and maps.
+//! Template functions for lists and maps.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,34 +12,45 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "in",
         (2, 2),
-        "`in .List \"a\"`, `in .Text \"a\"`: whether it is in there.",
+        "`in .List \"a\"`, `in .Text \"a\"`: returns whether the list or string contains \
+         the value.",
         |_, args| Ok(Value::Bool(holds(args.value(0), args.value(1)))),
     ),
     function(
         "contains",
         (2, 2),
-        "`.List | contains \"a\"`: the same, for pipes.",
+        "`.List | contains \"a\"`: like `in`, with the arguments in pipeline order.",
         |_, args| Ok(Value::Bool(holds(args.value(1), args.value(0)))),
     ),
     function(
         "containsAll",
         (2, 2),
-        "`.List | containsAll .Wanted`: whether each element of the first list is in the second.",
+        "`.List | containsAll .Wanted`: returns whether every element of the first list is \
+         in the second.",
         |_, args| Ok(Value::Bool(found(args)?.all(|found| found))),
     ),
-    function("containsAny", (2, 2), "Whether one is.", |_, args| {
-        Ok(Value::Bool(found(args)?.any(|found| found)))
-    }),
-    function("containsNone", (2, 2), "Whether none is.", |_, args| {
-        Ok(Value::Bool(!found(args)?.any(|found| found)))
-    }),
-    function("containsNotAll", (2, 2), "Whether one isn't.", |_, args| {
-        Ok(Value::Bool(!found(args)?.all(|found| found)))
-    }),
+    function(
+        "containsAny",
+        (2, 2),
+        "Returns whether any element of the first list is in the second.",
+        |_, args| Ok(Value::Bool(found(args)?.any(|found| found))),
+    ),
+    function(
+        "containsNone",
+        (2, 2),
+        "Returns whether no element of the first list is in the second.",
+        |_, args| Ok(Value::Bool(!found(args)?.any(|found| found))),
+    ),
+    function(
+        "containsNotAll",
+        (2, 2),
+        "Returns whether some element of the first list is missing from the second.",
+        |_, args| Ok(Value::Bool(!found(args)?.all(|found| found))),
+    ),
     function(
         "loop",
         (1, 2),
-        "`range loop 3`, `range loop 5 8`: the numbers 0, 1, 2, or 5, 6, 7.",
+        "`range loop 3`, `range loop 5 8`: yields 0, 1, 2, or 5, 6, 7.",
         |_, args| {
             let (from, to) = match args.len() {
                 1 => (0, args.number(0)?),
@@ -48,14 +59,16 @@ pub(super) const FUNCTIONS: &[Function] = &[
             let count = u64::try_from(to.saturating_sub(from)).unwrap_or_default();
             match count <= TEMPLATE_TURNS_MAX {
                 true => list((from..to).map(Value::Int)),
-                false => Err(format!("has at most {TEMPLATE_TURNS_MAX} turns")),
+                false => Err(format!(
+                    "exceeds the limit of {TEMPLATE_TURNS_MAX} iterations"
+                )),
             }
         },
     ),
     function(
         "explodeMap",
         (1, 1),
-        "Of a map with keys such as `a/b` one of maps.",
+        "Converts a map with keys such as `a/b` into nested maps.",
         |_, args| {
             let mut tree = Tree::default();
             for (key, value) in args.map(0)? {
@@ -67,13 +80,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "mergeMap",
         (2, 2),
-        "`.Defaults | mergeMap .Own`: both in one map; what the first one holds counts.",
+        "`.Defaults | mergeMap .Own`: merges two maps. The first map's values take precedence.",
         |_, args| Ok(merged(args.map(0)?, args.map(1)?, false)),
     ),
     function(
         "mergeMapWithOverride",
         (2, 2),
-        "The same; what the second one holds counts.",
+        "Like `mergeMap`, but the second map's values take precedence.",
         |_, args| Ok(merged(args.map(0)?, args.map(1)?, true)),
     ),
 ];
@@ -88,13 +101,13 @@ pub(super) fn holds(within: &Value, value: &Value) -> bool {
     }
 }
 
-/// For each element of the first list whether it is in the second value.
+/// Returns, for each element of the first list, whether the second argument contains it.
 fn found<'a>(args: Args<'a>) -> Result<impl Iterator<Item = bool> + 'a, String> {
     let within = args.value(1);
     Ok(args.list(0)?.iter().map(move |one| holds(within, one)))
 }
 
-/// What is empty counts for nothing.
+/// Merges two maps recursively. Empty values count as unset.
 fn merged(first: &Map, second: &Map, second_counts: bool) -> Value {
     let mut all = first.clone();
     for (key, new) in second {
@@ -108,7 +121,7 @@ fn merged(first: &Map, second: &Map, second_counts: bool) -> Value {
     Value::Map(Arc::new(all))
 }
 
-/// Maps in maps while they are built.
+/// Nested maps under construction.
 #[derive(Default)]
 struct Tree(BTreeMap<Arc<str>, Branch>);
 
@@ -124,7 +137,7 @@ impl Tree {
                 let branch = self.0.entry(Arc::from(top));
                 match branch.or_insert_with(|| Branch::Tree(Self::default())) {
                     Branch::Tree(tree) => tree.put(rest, value),
-                    Branch::Value(_) => Err(format!("{top} is a value and a folder")),
+                    Branch::Value(_) => Err(format!("{top} is both a value and a key prefix")),
                 }
             }
             None if key.is_empty() => Ok(()),
@@ -149,7 +162,7 @@ impl From<Tree> for Value {
     }
 }
 
-/// For functions that give a list of what they were given.
+/// Returns a list of the values that satisfy `keep`.
 pub(super) fn filtered(values: &[Value], keep: impl Fn(&Value) -> bool) -> Called {
     list(values.iter().filter(|value| keep(value)).cloned())
 }

@@ -1,6 +1,6 @@
-//! The language of templates: Go's text/template, with the functions that Consul-Template's users call.
-//! Functions read no secret themselves: they note what is missing, and the template is rendered again once that is
-//! there.
+//! The template language: Go's text/template with Consul Template's functions. Functions do no I/O.
+//! They record which secrets are missing, and the template is rendered again once those are
+//! fetched.
 
 mod bytes;
 mod encodings;
@@ -31,22 +31,22 @@ pub use self::bytes::to_text;
 pub use self::pass::{Known, Pass, Query};
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_TURNS_MAX};
 
-/// How a template is read.
+/// Options for parsing and evaluating a template.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// `left_delimiter`, in place of two braces.
+    /// `left_delimiter`, replacing `{{`.
     pub left: Option<String>,
     /// `right_delimiter`.
     pub right: Option<String>,
-    /// `error_on_missing_key`: a key that isn't there is an error, and not `<no value>`.
+    /// `error_on_missing_key`: a missing key is an error instead of `<no value>`.
     pub strict: bool,
     /// `function_denylist`: functions that it may not call.
     pub denied: Vec<String>,
-    /// `sandbox_path`: the only folder of which `file` reads.
+    /// `sandbox_path`: the only directory that `file` may read from.
     pub sandbox: Option<PathBuf>,
 }
 
-/// A template that was read.
+/// A parsed template.
 pub struct Program {
     name: String,
     bodies: Vec<(String, ListNode)>,
@@ -54,13 +54,15 @@ pub struct Program {
 }
 
 impl Program {
-    /// Reads a template.
+    /// Parses a template.
     ///
     /// # Errors
-    /// It isn't one, or calls what isn't there: the error says where.
+    /// The template is invalid or calls an unavailable function. The error includes the line.
     pub fn parse(name: &str, text: &str, rules: &Rules) -> Result<Self, String> {
         if text.len() > TEMPLATE_BYTES_MAX {
-            return Err(format!("a template has at most {TEMPLATE_BYTES_MAX} bytes"));
+            return Err(format!(
+                "the template exceeds the limit of {TEMPLATE_BYTES_MAX} bytes"
+            ));
         }
         let left = rules.left.as_deref().unwrap_or("{{");
         let right = rules.right.as_deref().unwrap_or("}}");
@@ -83,11 +85,11 @@ impl Program {
         })
     }
 
-    /// What it makes of what is known. What it asked for is in the pass, also after an error: while something is
-    /// missing, neither text nor error means anything.
+    /// Renders the template with the values in `pass`, and records its queries there, even on
+    /// error. While any query is unresolved, ignore both the output and the error.
     ///
     /// # Errors
-    /// A function refuses what it is given.
+    /// A function rejected its arguments.
     pub fn render(&self, pass: &Arc<Pass>) -> Result<Vec<u8>, String> {
         let missing_key = match self.strict {
             true => MissingKey::Error,
@@ -108,7 +110,7 @@ impl Program {
     }
 }
 
-/// Without what every error begins with.
+/// Returns the error's message without the common prefix.
 fn plain(error: &TemplateError) -> String {
     let text = error.to_string();
     match text.strip_prefix("execution error: ") {

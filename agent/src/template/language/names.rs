@@ -1,17 +1,16 @@
-//! Looks at the names of functions before a template is ever run, and gives the methods of `scratch` the names that
-//! they have as functions.
+//! Validates function names at parse time, and rewrites `scratch` method calls to function calls.
 
 use gotmpl::parse::{Expr, ListNode, Node, PipeNode};
 
 use super::functions::{self, REFUSED};
 
-/// Functions of the language itself.
+/// The built-in functions of Go's text/template.
 const OF_GO: &[&str] = &[
     "and", "call", "eq", "ge", "gt", "html", "index", "js", "le", "len", "lt", "ne", "not", "or",
     "print", "printf", "println", "slice", "urlquery",
 ];
 
-/// A line, and what is wrong there.
+/// A line number and an error message.
 type Problem = (usize, String);
 
 pub(super) fn check(body: &mut ListNode, denied: &[String]) -> Result<(), Problem> {
@@ -74,7 +73,7 @@ fn is_there(name: &str, denied: &[String]) -> Result<(), String> {
     }
     let refused = REFUSED.iter().find(|(names, _)| names.contains(&name));
     match refused {
-        Some((_, why)) => Err(format!("function {name:?} is not offered: {why}")),
+        Some((_, why)) => Err(format!("function {name:?} is not supported: {why}")),
         None => Err(format!("function {name:?} is not defined")),
     }
 }

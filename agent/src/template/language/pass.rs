@@ -1,4 +1,4 @@
-//! What one rendering knows, and what it asks for.
+//! The context of one rendering: the fetched values, and the queries that the template makes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,12 +12,12 @@ use tenure_core::types::UnixMillis;
 use super::functions::Called;
 use crate::limits::TEMPLATE_DEPTH_MAX;
 
-/// Something that a template asks for. Equal ones are fetched once, for all templates.
+/// A value that a template requests. Identical queries are fetched once for all templates.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Query {
-    /// `secret` with a path alone.
+    /// `secret` with only a path.
     Read(String),
-    /// `secret` with parameters, which are written.
+    /// `secret` with parameters, which makes it a write.
     Write(String, BTreeMap<String, String>),
     /// `secrets`.
     List(String),
@@ -34,14 +34,14 @@ impl fmt::Display for Query {
     }
 }
 
-/// Parameters may be secrets.
+/// Omits the parameters, which may be secrets.
 impl fmt::Debug for Query {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-/// What was fetched.
+/// The fetched values, by query.
 pub type Known = BTreeMap<Query, Value>;
 
 /// One rendering of a template.
@@ -56,7 +56,7 @@ pub struct Pass {
 }
 
 impl Pass {
-    /// Begins a rendering.
+    /// Creates the context for one rendering.
     pub fn new(known: Arc<Known>, now: UnixMillis, sandbox: Option<PathBuf>) -> Arc<Self> {
         Arc::new(Self {
             known,
@@ -69,31 +69,31 @@ impl Pass {
         })
     }
 
-    /// The answer to a question, or nothing until there is one.
+    /// Records a query and returns its value, or nil if it has not been fetched yet.
     pub(super) fn ask(&self, query: Query) -> Value {
         let answer = self.known.get(&query).cloned();
         locked(&self.asked).insert(query);
         answer.unwrap_or(Value::Nil)
     }
 
-    /// All that the template asked for.
+    /// Returns all queries that the template made.
     pub fn asked(&self) -> BTreeSet<Query> {
         locked(&self.asked).clone()
     }
 
-    /// The template whose parts `executeTemplate` calls.
+    /// Sets the template whose definitions `executeTemplate` calls.
     pub(super) fn run_within(&self, template: &Arc<Template>) {
-        // A pass is for one rendering.
+        // A pass is used for only one rendering, so this is set once.
         let _ = self.template.set(Arc::downgrade(template));
     }
 
-    /// Renders a part of the template. Parts that call each other this way end somewhere.
+    /// Renders a named template, up to a maximum recursion depth.
     pub(super) fn part(&self, name: &str, data: &Value) -> Called {
         let template = self.template.get().and_then(Weak::upgrade);
-        let template = template.ok_or("there is no template")?;
+        let template = template.ok_or("no template is being rendered")?;
         if self.depth.fetch_add(1, Relaxed) >= TEMPLATE_DEPTH_MAX {
             return Err(format!(
-                "templates call each other {TEMPLATE_DEPTH_MAX} times at most"
+                "exceeded the maximum template nesting depth of {TEMPLATE_DEPTH_MAX}"
             ));
         }
         let text = template.execute_template_to_string(name, data);

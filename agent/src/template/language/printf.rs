@@ -1,4 +1,4 @@
-//! Go's `printf`, to which numbers of secrets are texts, too: `%s` shows them.
+//! Wraps Go's `printf` so that `%s` also formats numbers from secrets.
 
 use std::borrow::Cow;
 
@@ -19,7 +19,8 @@ pub(super) const PRINTF: Function = function("printf", (1, ANY), "", |_, args| {
     go(&values.into_iter().map(Cow::into_owned).collect::<Vec<_>>())
 });
 
-/// The places of the values that `%s` shows. A format that says places itself is left alone.
+/// Returns the argument positions that `%s` formats. Returns none if the format uses explicit
+/// indexes.
 fn shown_as_text(format: &str) -> Vec<usize> {
     let (mut found, mut at, mut rest) = (Vec::new(), 1, format);
     while let Some((_, verb)) = rest.split_once('%') {
@@ -40,7 +41,7 @@ fn shown_as_text(format: &str) -> Vec<usize> {
     found
 }
 
-/// The function of the language itself, which is only to be had within a template.
+/// Calls the built-in `printf`, which is only reachable from inside a template.
 fn go(values: &[Value]) -> Called {
     let places: String = (0..values.len())
         .map(|at| format!(" (index . {at})"))

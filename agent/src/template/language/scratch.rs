@@ -1,4 +1,5 @@
-//! `scratch`: notes that live as long as one rendering. In templates these are methods.
+//! `scratch`: key-value storage that lasts for one rendering. Templates call these functions as
+//! methods.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "scratch.Key",
         (1, 1),
-        "`scratch.Key \"name\"`: whether there is a note.",
+        "`scratch.Key \"name\"`: returns whether the key is set.",
         |pass, args| {
             Ok(Value::Bool(
                 locked(&pass.scratch).contains_key(&*args.text(0)?),
@@ -22,7 +23,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "scratch.Get",
         (1, 1),
-        "`scratch.Get \"name\"`: a note, or nothing.",
+        "`scratch.Get \"name\"`: returns the key's value, or nil.",
         |pass, args| {
             let note = locked(&pass.scratch).get(&*args.text(0)?).cloned();
             Ok(note.unwrap_or(Value::Nil))
@@ -31,34 +32,34 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "scratch.Set",
         (2, 2),
-        "`scratch.Set \"name\" value`: keeps a note. Shows nothing.",
+        "`scratch.Set \"name\" value`: sets the key. Produces no output.",
         |pass, args| set(pass, args, false),
     ),
     function(
         "scratch.SetX",
         (2, 2),
-        "The same, unless there is one.",
+        "Like `scratch.Set`, but does not overwrite an existing value.",
         |pass, args| set(pass, args, true),
     ),
     function(
         "scratch.MapSet",
         (3, 3),
-        "`scratch.MapSet \"name\" \"key\" value`: the same in a map.",
+        "`scratch.MapSet \"name\" \"key\" value`: sets a key in the named map.",
         |pass, args| map_set(pass, args, false),
     ),
     function(
         "scratch.MapSetX",
         (3, 3),
-        "The same, unless the key is there.",
+        "Like `scratch.MapSet`, but does not overwrite an existing value.",
         |pass, args| map_set(pass, args, true),
     ),
     function(
         "scratch.MapValues",
         (1, 1),
-        "`scratch.MapValues \"name\"`: the values of such a map, in the order of their keys.",
+        "`scratch.MapValues \"name\"`: returns the named map's values, sorted by key.",
         |pass, args| match locked(&pass.scratch).get(&*args.text(0)?) {
             Some(Value::Map(map)) => list(map.values().cloned()),
-            Some(_) => Err("the note is no map".to_owned()),
+            Some(_) => Err("the scratch value is not a map".to_owned()),
             None => list([]),
         },
     ),
@@ -76,7 +77,7 @@ fn map_set(pass: &Pass, args: Args<'_>, keep: bool) -> Called {
     let (name, key, mut notes) = (args.text(0)?, args.text(1)?, locked(&pass.scratch));
     let mut map = match notes.get(&*name) {
         Some(Value::Map(map)) => BTreeMap::clone(map),
-        Some(_) => return Err("the note is no map".to_owned()),
+        Some(_) => return Err("the scratch value is not a map".to_owned()),
         None => BTreeMap::new(),
     };
     if !(keep && map.contains_key(&*key)) {

@@ -1,4 +1,5 @@
-//! Functions that reach out of the template: secrets, files, variables, the time, other parts of it.
+//! Template functions that read external data: secrets, files, the environment, the time and other
+//! templates.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,15 +16,16 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "secret",
         (1, ANY),
-        "`secret \"secret/data/app\"`: what is read there, with `.Data`, `.LeaseID`, `.LeaseDuration`, `.Renewable`, \
-         `.RequestID`, `.Warnings`, `.Auth` and `.WrapInfo`. With `\"key=value\"` behind the path these are written, \
-         and the answer is what it gives. In a kv engine of version 2, `data/` may be left out; `?version=3` works.",
+        "`secret \"secret/data/app\"`: reads a secret, with the fields `.Data`, `.LeaseID`, \
+         `.LeaseDuration`, `.Renewable`, `.RequestID`, `.Warnings`, `.Auth` and `.WrapInfo`. \
+         With `\"key=value\"` arguments, writes them to the path and returns the response. \
+         For kv version 2, `data/` is optional and `?version=3` selects a version.",
         secret,
     ),
     function(
         "secrets",
         (1, 1),
-        "`secrets \"secret/metadata/\"`: the names in a folder.",
+        "`secrets \"secret/metadata/\"`: lists the keys under a path.",
         |pass, args| match args.text(0)?.trim() {
             "" => Ok(Value::from(Vec::new())),
             path => Ok(pass.ask(Query::List(path.trim_matches('/').to_owned()))),
@@ -32,29 +34,31 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "file",
         (1, 1),
-        "`file \"/etc/app/name\"`: what a file holds. When it changes, the template is rendered again.",
+        "`file \"/etc/app/name\"`: returns a file's content. The template is rendered again \
+         when the file changes.",
         file,
     ),
     function(
         "env",
         (1, 1),
-        "`env \"HOME\"`: a variable of the agent's environment; empty if there is none.",
+        "`env \"HOME\"`: returns an environment variable of the agent, or an empty string \
+         if it is unset.",
         |_, args| text(variable(&args.text(0)?).unwrap_or_default()),
     ),
     function(
         "mustEnv",
         (1, 1),
-        "The same, and an error if it is empty.",
+        "Like `env`, but fails if the variable is unset or empty.",
         |_, args| {
             let name = args.text(0)?;
             let value = variable(&name).filter(|value| !value.is_empty());
-            text(value.ok_or_else(|| format!("the environment variable {name} is empty"))?)
+            text(value.ok_or_else(|| format!("environment variable {name} is unset or empty"))?)
         },
     ),
     function(
         "envOrDefault",
         (2, 2),
-        "`envOrDefault \"PORT\" \"80\"`: the same with a text for when it isn't set.",
+        "`envOrDefault \"PORT\" \"80\"`: like `env`, with a default for an unset variable.",
         |_, args| match variable(&args.text(0)?) {
             Some(value) => text(value),
             None => text(args.text(1)?),
@@ -63,8 +67,8 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "timestamp",
         (0, 1),
-        "`timestamp \"2006-01-02\"`: the time in UTC, written as the example is; `\"unix\"` for seconds; RFC 3339 \
-         without one.",
+        "`timestamp \"2006-01-02\"`: formats the current UTC time with a Go layout. \
+         `\"unix\"` gives seconds, and the default is RFC 3339.",
         |pass, args| match args.len() {
             0 => text(go_time::format(pass.now, "2006-01-02T15:04:05Z07:00")),
             _ => match &*args.text(0)? {
@@ -76,19 +80,21 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "sockaddr",
         (1, 1),
-        "`sockaddr \"GetPrivateIP\"`: an address of this machine, as in the configuration.",
+        "`sockaddr \"GetPrivateIP\"`: returns an address of this machine, as in \
+         configuration files.",
         |_, args| text(fill(&format!("{{{{ {} }}}}", args.text(0)?))?),
     ),
     function(
         "executeTemplate",
         (1, 2),
-        "`executeTemplate \"name\" .`: what a `define`d part gives, as a text for other functions.",
+        "`executeTemplate \"name\" .`: renders a template created with `define`, and \
+         returns the result as a string.",
         |pass, args| pass.part(&args.text(0)?, args.value(1)),
     ),
 ];
 
 fn variable(name: &str) -> Option<String> {
-    // std refuses such names with a panic.
+    // `std::env::var_os` may panic on such names.
     let is_name = !name.is_empty() && !name.contains(['=', '\0']);
     let value = is_name.then(|| std::env::var_os(name)).flatten()?;
     Some(bytes::to_text(value.as_encoded_bytes()))
@@ -109,7 +115,7 @@ fn secret(pass: &Pass, args: Args<'_>) -> Called {
             continue;
         }
         let Some((key, value)) = pair.split_once('=') else {
-            return Err(format!("value {} is not written as key=value", at + 1));
+            return Err(format!("argument {} must have the form key=value", at + 1));
         };
         data.insert(key.trim().to_owned(), value.trim().to_owned());
     }
@@ -129,7 +135,8 @@ fn file(pass: &Pass, args: Args<'_>) -> Called {
     }
 }
 
-/// Whether a file is in a folder, links followed. One that isn't there is judged by where it would be.
+/// Returns whether `path` is inside `dir`, after resolving symlinks. For a missing file, checks its
+/// parent directory.
 fn is_within(path: &Path, folder: &Path) -> bool {
     let parent = || path.parent().map(Path::canonicalize)?.ok();
     let real = path.canonicalize().ok().or_else(parent);

@@ -1,5 +1,5 @@
-//! The templates of `tests/conformance/templates.txt`, whose texts OpenBao's agent has written, and what belongs to
-//! Tenure alone.
+//! Checks the templates in `tests/conformance/templates.txt` against the output of OpenBao's agent,
+//! and tests Tenure-specific behavior.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ fn conformance(file: &str) -> String {
     std::fs::read_to_string(folder.join(file)).unwrap()
 }
 
-/// What a server with these secrets would answer.
+/// Returns the value that a server with these secrets would return for `query`.
 fn answer(secrets: &BTreeMap<String, serde_json::Value>, query: &Query) -> Value {
     let secret = |data| json!({"LeaseID": "", "LeaseDuration": 0, "Renewable": false, "Warnings": [], "Data": data});
     let answer = match query {
@@ -36,7 +36,7 @@ fn answer(secrets: &BTreeMap<String, serde_json::Value>, query: &Query) -> Value
     json::read(&answer)
 }
 
-/// Renders a template as often as it asks for something new.
+/// Renders a template repeatedly until all its queries are resolved.
 fn render(text: &str, rules: &Rules) -> Result<Vec<u8>, String> {
     let secrets = serde_json::from_str(&conformance("templates.json")).unwrap();
     let program = Program::parse("t", text, rules)?;
@@ -95,11 +95,11 @@ fn names_are_looked_at_before_a_template_runs() {
         ),
         (
             "{{ define \"x\" }}{{ 1 | (key \"a\") }}{{ end }}",
-            "\"key\" is not offered: it is Consul's",
+            "\"key\" is not supported: it queries Consul",
         ),
         (
             "{{ with pkiCert \"pki/issue/a\" }}{{ end }}",
-            "there is no pki engine",
+            "Tenure has no PKI engine",
         ),
         ("{{ scratch.Nope 1 }}", "\"scratch.Nope\" is not defined"),
         ("{{ toUpper", "unclosed action"),
@@ -169,7 +169,7 @@ fn templates_end_somewhere() {
     }
 }
 
-/// Values may be secrets, and errors reach the log.
+/// Argument values may be secrets, and errors are logged.
 #[test]
 fn errors_show_no_values() {
     for call in [

@@ -1,4 +1,4 @@
-//! Functions of texts. What comes through a pipe is their last value.
+//! Template functions for strings. A piped value is the last argument.
 
 use gotmpl::Value;
 use regex::Regex;
@@ -7,22 +7,28 @@ use super::functions::{Args, Called, Function, function, list, map, text};
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_INDENT_MAX};
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    function("toLower", (1, 1), "In small letters.", |_, args| {
-        text(args.text(0)?.to_lowercase())
-    }),
-    function("toUpper", (1, 1), "In capital letters.", |_, args| {
-        text(args.text(0)?.to_uppercase())
-    }),
+    function(
+        "toLower",
+        (1, 1),
+        "Converts a string to lowercase.",
+        |_, args| text(args.text(0)?.to_lowercase()),
+    ),
+    function(
+        "toUpper",
+        (1, 1),
+        "Converts a string to uppercase.",
+        |_, args| text(args.text(0)?.to_uppercase()),
+    ),
     function(
         "toTitle",
         (1, 1),
-        "Each word with a capital letter.",
+        "Capitalizes the first letter of each word.",
         |_, args| text(title(&args.text(0)?)),
     ),
     function(
         "trim",
         (2, 2),
-        "`trim \"xy\" .`: without these characters at both ends.",
+        "`trim \"xy\" .`: removes these characters from both ends.",
         |_, args| {
             let set = args.text(0)?;
             text(args.text(1)?.trim_matches(|one| set.contains(one)))
@@ -31,7 +37,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "trimPrefix",
         (2, 2),
-        "`trimPrefix \"a-\" .`: without this beginning.",
+        "`trimPrefix \"a-\" .`: removes a prefix.",
         |_, args| {
             let value = args.text(1)?;
             text(value.strip_prefix(&*args.text(0)?).unwrap_or(&value))
@@ -40,7 +46,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "trimSuffix",
         (2, 2),
-        "`trimSuffix \"-a\" .`: without this end.",
+        "`trimSuffix \"-a\" .`: removes a suffix.",
         |_, args| {
             let value = args.text(1)?;
             text(value.strip_suffix(&*args.text(0)?).unwrap_or(&value))
@@ -49,25 +55,25 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "trimSpace",
         (1, 1),
-        "Without white space at both ends.",
+        "Removes leading and trailing whitespace.",
         |_, args| text(args.text(0)?.trim()),
     ),
     function(
         "replaceAll",
         (3, 3),
-        "`replaceAll \"a\" \"b\" .`: each `a` becomes `b`.",
+        "`replaceAll \"a\" \"b\" .`: replaces each `a` with `b`.",
         |_, args| bounded(args.text(2)?.replace(&*args.text(0)?, &args.text(1)?)),
     ),
     function(
         "regexMatch",
         (2, 2),
-        "`regexMatch \"^a[0-9]+$\" .`: whether an expression fits.",
+        "`regexMatch \"^a[0-9]+$\" .`: returns whether a regular expression matches.",
         |_, args| Ok(Value::Bool(expression(args)?.is_match(&args.text(1)?))),
     ),
     function(
         "regexReplaceAll",
         (3, 3),
-        "`regexReplaceAll \"(.)@\" \"$1 at \" .`: replaces what fits.",
+        "`regexReplaceAll \"(.)@\" \"$1 at \" .`: replaces all matches.",
         |_, args| {
             let (with, value) = (args.text(1)?, args.text(2)?);
             bounded(expression(args)?.replace_all(&value, &*with).into_owned())
@@ -76,7 +82,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "split",
         (2, 2),
-        "`split \",\" .`: a list of its parts.",
+        "`split \",\" .`: splits a string into a list.",
         |_, args| {
             let (by, value) = (args.text(0)?, args.text(1)?);
             match value.trim() {
@@ -88,7 +94,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "splitToMap",
         (3, 3),
-        "`splitToMap \",\" \"=\" .`: a map of `a=1,b=2`.",
+        "`splitToMap \",\" \"=\" .`: parses a string such as `a=1,b=2` into a map.",
         |_, args| {
             let (by, within, value) = (args.text(0)?, args.text(1)?, args.text(2)?);
             let pairs = value.trim().split(&*by);
@@ -99,13 +105,13 @@ pub(super) const FUNCTIONS: &[Function] = &[
     function(
         "join",
         (2, 2),
-        "`join \",\" .`: a list as one text.",
+        "`join \",\" .`: joins a list into a string.",
         |_, args| bounded(shown(args.list(1)?).join(&args.text(0)?)),
     ),
     function(
         "indent",
         (2, 2),
-        "`indent 4 .`: each line with so many spaces before it.",
+        "`indent 4 .`: indents each non-empty line by this many spaces.",
         |_, args| {
             let by = " ".repeat(args.count(0, TEMPLATE_INDENT_MAX)?);
             bounded(indented(&by, &args.text(1)?, false))
@@ -113,25 +119,28 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ),
 ];
 
-/// Elements as they are written out.
+/// Converts each element to a string.
 pub(super) fn shown(list: &[Value]) -> Vec<String> {
     list.iter().map(ToString::to_string).collect()
 }
 
 pub(super) fn expression(args: Args<'_>) -> Result<Regex, String> {
     let expression = Regex::new(&args.text(0)?);
-    expression.map_err(|_| "value 1 is no regular expression".to_owned())
+    expression.map_err(|_| "argument 1 is not a valid regular expression".to_owned())
 }
 
-/// A text that functions have made longer: templates that double one again and again end somewhere.
+/// Enforces the size limit on a function's output, so that a template cannot grow a string without
+/// bound.
 pub(super) fn bounded(value: String) -> Called {
     match value.len() <= TEMPLATE_BYTES_MAX {
         true => text(value),
-        false => Err(format!("a text has at most {TEMPLATE_BYTES_MAX} bytes")),
+        false => Err(format!(
+            "the result exceeds the limit of {TEMPLATE_BYTES_MAX} bytes"
+        )),
     }
 }
 
-/// Sprig's function writes before empty lines, too.
+/// Prefixes each line with `padding`. Sprig's version also indents empty lines (`empty_too`).
 pub(super) fn indented(by: &str, value: &str, empty_too: bool) -> String {
     let line = |line: &str| match line.is_empty() && !empty_too {
         true => String::new(),
@@ -140,8 +149,8 @@ pub(super) fn indented(by: &str, value: &str, empty_too: bool) -> String {
     value.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The first letter of each word is a capital one. An apostrophe, a point or a line between letters is
-/// within a word.
+/// Capitalizes the first letter of each word. Digits, apostrophes, periods and underscores do not
+/// end a word.
 pub(super) fn title(value: &str) -> String {
     let (mut out, mut begun) = (String::new(), false);
     for one in value.chars() {

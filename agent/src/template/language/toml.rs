@@ -1,4 +1,4 @@
-//! TOML as Consul-Template writes it.
+//! A TOML encoder whose output matches Consul Template's.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,7 +14,8 @@ pub(super) fn write(map: &Map) -> String {
     out.trim().to_owned()
 }
 
-/// Values come first: what stands behind the head of a table belongs to it.
+/// Writes a table. Plain values come first, because anything after a table header belongs to that
+/// table.
 fn table(out: &mut String, map: &Map, path: &mut Vec<String>) {
     let indent = "  ".repeat(path.len());
     for (key, value) in map {
@@ -38,7 +39,7 @@ fn table(out: &mut String, map: &Map, path: &mut Vec<String>) {
     }
 }
 
-/// A list that holds maps alone.
+/// Returns the maps of a non-empty list that contains only maps.
 fn tables(value: &Value) -> Option<Vec<&Map>> {
     let Value::List(list) = value else {
         return None;
@@ -80,7 +81,7 @@ fn name(key: &str) -> String {
     }
 }
 
-/// The escapes of JSON are those of TOML, which has one more.
+/// Quotes a string. TOML uses JSON's escapes, and also requires DEL to be escaped.
 fn quoted(text: &str) -> String {
     let quoted = serde_json::Value::from(text).to_string();
     quoted.replace('\u{7f}', "\\u007f")

@@ -1,4 +1,4 @@
-//! YAML as Consul-Template writes it: the same quotes, the same line breaks.
+//! A YAML encoder whose output matches Consul Template's, including quoting and line folding.
 
 use std::cmp::Ordering;
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use regex::Regex;
 
 use super::json;
 
-/// Lines are broken at the first space behind.
+/// Lines are folded at the first space after this column.
 const COLUMNS: usize = 80;
 
 pub(super) fn write(value: &Value) -> String {
@@ -18,7 +18,7 @@ pub(super) fn write(value: &Value) -> String {
     out.trim().to_owned()
 }
 
-/// Writes a value behind a key (`within`) or at the beginning of a line. What it holds is indented so far.
+/// Writes a value, after a key if `after_key` is set. Nested content is indented by `indent`.
 fn node(out: &mut String, value: &Value, indent: usize, within: bool) {
     match value {
         Value::Map(map) if !map.is_empty() => {
@@ -31,7 +31,7 @@ fn node(out: &mut String, value: &Value, indent: usize, within: bool) {
                 scalar(out, key, indent, true);
                 out.push(':');
                 match value {
-                    // The dashes of a list stand below its key.
+                    // A list's dashes align with its key.
                     Value::Map(map) if !map.is_empty() => node(out, value, indent + 2, true),
                     Value::List(list) if !list.is_empty() => node(out, value, indent, true),
                     _ => {
@@ -60,7 +60,7 @@ fn node(out: &mut String, value: &Value, indent: usize, within: bool) {
         Value::Nil | Value::Function(_) => out.push_str("null"),
         Value::Float(number) => out.push_str(&json::float(*number)),
         other => {
-            // Writing to a string can't fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(out, "{other}");
         }
     }
@@ -71,7 +71,7 @@ fn line(out: &mut String, indent: usize) {
     out.extend(std::iter::repeat_n(' ', indent));
 }
 
-/// Texts that would be read as something else without quotes.
+/// Matches strings that would parse as another type if unquoted.
 static OTHERS: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let words = "(?i:|~|null|true|false|yes|no|on|off|y|n|<<|[-+]?\\.inf|\\.nan)";
     let whole = "[-+]?(?:0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO][0-7_]+|[0-9][0-9_]*)";
@@ -108,7 +108,7 @@ fn scalar(out: &mut String, text: &str, indent: usize, is_key: bool) {
     }
 }
 
-/// Whether a text without quotes would mean something.
+/// Returns whether a string contains YAML indicators, and so needs quotes.
 fn is_indicating(text: &str) -> bool {
     let space_at = |at: usize| {
         text.get(at..)
@@ -122,7 +122,7 @@ fn is_indicating(text: &str) -> bool {
     begins || marks || within || text.starts_with("---") || text.starts_with("...")
 }
 
-/// Breaks long lines at spaces that stand alone.
+/// Folds long lines at single spaces.
 fn folded(out: &mut String, text: &str, indent: usize, is_key: bool) {
     let mut column = column(out);
     let mut rest = text.chars().peekable();
@@ -220,7 +220,7 @@ fn escaped(one: char) -> String {
     format!("\\{short}")
 }
 
-/// The order of keys: numbers within them count as numbers, and letters come last.
+/// Compares keys in natural order: embedded numbers compare numerically, and letters sort last.
 fn natural(one: &str, other: &str) -> Ordering {
     let same = one.chars().zip(other.chars()).take_while(|(a, b)| a == b);
     let same = same.map(|(one, _)| one.len_utf8()).sum::<usize>();
