@@ -1,6 +1,8 @@
-//! What the expiration manager can't work off for now: a record that can't be read, one whose end is
-//! too large for a transaction. It is set aside, so that the rest goes on, and tried again later.
-//! Bounded; only a shortcut, like all that the manager remembers: the records stay where they are.
+//! Cleanup work that failed and is waiting for its backoff, such as an unreadable record or one
+//! whose removal is too large for a transaction. Deferring it lets the remaining work proceed.
+//!
+//! The queue is bounded. Like all of the manager's memory, it can be lost safely, because the
+//! records stay in storage.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -11,42 +13,43 @@ use tokio::time::Instant;
 use super::rounds::Kind;
 use crate::limits::{CLEANUP_ASIDE_MAX, CLEANUP_ASIDE_RETRY_MS_MAX, CLEANUP_ASIDE_RETRY_MS_MIN};
 
-/// One thing that is set aside.
+/// A deferred unit of work.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Item {
-    /// What this storage key stands for: a row that is due, a tombstone, something left over.
+    /// The storage key of a time index row, tombstone, orphan marker or cleanup task.
     Row(Bytes),
-    /// All of a kind: nobody can say which row it is.
+    /// A whole job, because the failing row is unknown or the queue is full.
     All(Kind),
 }
 
-/// All that is set aside.
+/// The deferred work, with one exponential backoff for all of it.
 #[derive(Debug, Default)]
 pub(super) struct Aside {
     items: BTreeSet<Item>,
-    /// The earliest end among them: the cursors have passed it.
+    /// The earliest expiry time among the items. The cursors have moved past it.
     due_from: Option<UnixMillis>,
-    /// When they are tried again, and how long that took to wait for.
+    /// The time of the next retry, and the current backoff.
     retry: Option<(Instant, Duration)>,
 }
 
 impl Aside {
-    /// How many there are.
+    /// Returns the number of deferred items.
     pub(super) fn len(&self) -> usize {
         self.items.len()
     }
 
-    /// Whether what a storage key stands for is among them.
+    /// Returns whether the row with this storage key is deferred.
     pub(super) fn has_row(&self, key: impl FnOnce() -> Bytes) -> bool {
         !self.items.is_empty() && self.items.contains(&Item::Row(key()))
     }
 
-    /// Whether a whole kind is.
+    /// Returns whether a whole job is deferred.
     pub(super) fn has_all(&self, kind: Kind) -> bool {
         self.items.contains(&Item::All(kind))
     }
 
-    /// Sets something aside that one of `kind` can't work off; `at`: when it was due.
+    /// Defers a row that the job failed to process, or the whole job if `row` is `None`. `at` is
+    /// the time at which the row was due.
     pub(super) fn put(&mut self, kind: Kind, row: Option<Bytes>, at: Option<UnixMillis>) {
         let item = match row {
             Some(row) if self.items.len() < CLEANUP_ASIDE_MAX => Item::Row(row),
@@ -68,8 +71,8 @@ impl Aside {
         }
     }
 
-    /// Forgets all of them if it is time to try them again. Says then from which time on the index of
-    /// what is due must be read once more, if there is need.
+    /// Empties the queue if its backoff has elapsed, and otherwise returns `None`. The inner value
+    /// is the time from which the time index must be read again, if any.
     pub(super) fn try_again(&mut self) -> Option<Option<UnixMillis>> {
         let is_time = self.retry.is_some_and(|(at, _)| at <= Instant::now());
         if !is_time || self.items.is_empty() {
@@ -79,7 +82,8 @@ impl Aside {
         Some(self.due_from.take())
     }
 
-    /// Nothing is left to do for now. True if that holds for what was set aside, too.
+    /// Returns whether the queue is empty, and if so resets the backoff. Call it only when no job
+    /// has work.
     pub(super) fn is_settled(&mut self) -> bool {
         if self.items.is_empty() {
             self.retry = None;
@@ -114,7 +118,7 @@ mod tests {
             assert_eq!(aside.len(), 0);
             wait = (wait * 2).min(most);
         }
-        // Once all of it is worked off, the waits begin anew.
+        // The backoff resets once all deferred work has succeeded.
         assert!(aside.is_settled());
         aside.put(Kind::Tokens, row("c"), None);
         tokio::time::advance(Duration::from_millis(first)).await;

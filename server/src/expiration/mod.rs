@@ -1,12 +1,11 @@
-//! The expiration manager: what the active node does behind the calls. It clears away tokens,
-//! leases and kept answers that have ended, and what revocations left. Refusal never waits
-//! for it.
+//! The expiration manager, a background task on the active node. It deletes expired tokens, leases
+//! and idempotency records, and cleans up after revocations. Validity is checked on every use, so
+//! rejecting an expired credential never depends on this task.
 //!
-//! It reads only the head of the time index, from a cursor on, in bounded batches, and sleeps
-//! until the next row is due: becoming active costs the same with ten leases and with ten
-//! million, and its memory doesn't grow with them. Each step is a transaction like any other,
-//! and rests on the records as they are then, so that a node that lost power changes nothing
-//! and a renewed lease is left alone.
+//! It reads only the head of the time index, from a cursor, in bounded batches, and sleeps until
+//! the next row is due. Activation time and memory use are therefore independent of the number of
+//! leases. Each step is an ordinary transaction that depends on the records it read, so a deposed
+//! leader changes nothing and a renewed lease is left alone.
 
 mod aside;
 mod rounds;
@@ -36,36 +35,37 @@ use crate::{
     telemetry::ExpirationMetrics,
 };
 
-/// The longest sleep: cluster time may be corrected forwards meanwhile.
+/// The longest sleep. It is short because cluster time can jump forward.
 const SLEEP_MAX: Duration = Duration::from_millis(250);
-/// How long it waits after a step that failed.
+/// The delay after a failed step.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// How long one step may take.
+/// The timeout for one step.
 const STEP_WAIT: Duration = Duration::from_secs(5);
+/// How long cleanup can make no progress before a problem is reported.
 const STUCK_AFTER: Duration = Duration::from_millis(CLEANUP_STUCK_MS);
 
-/// Why a step was refused that has too many bytes.
+/// The reason for rejecting a step whose transaction is too large.
 const TOO_LARGE: &str = "TOO_LARGE";
 
-/// The problems that the manager may have.
+/// Names of the health problems that the manager reports.
 const STUCK: &str = "expiration_stuck";
 const SET_ASIDE: &str = "expiration_set_aside";
 const HELD: &str = "expiration_held";
 
-/// What the manager works on.
+/// The expiration manager's dependencies.
 #[derive(Clone)]
 pub struct Expiration {
-    /// What has ended lies there.
+    /// The replicated state to clean up.
     pub state: State,
-    /// What apply tells.
+    /// Signals newly applied expiry times and cleanup tasks.
     pub due: Arc<ExpirationWakeup>,
-    /// What it counts.
+    /// Expiration metrics.
     pub metrics: ExpirationMetrics,
-    /// What is wrong with it.
+    /// Where the manager reports health problems.
     pub problems: Arc<Problems>,
 }
 
-/// Runs the manager for one activation; it ends with `end`.
+/// Spawns the manager, which runs until `deactivated` is cancelled.
 pub fn start(on: Expiration, end: CancellationToken) {
     tokio::spawn(end.run_until_cancelled_owned(async move {
         let mut manager = Manager {
@@ -89,7 +89,7 @@ pub fn start(on: Expiration, end: CancellationToken) {
                     on.due.wait(sleep.until, sleep.at_most).await;
                 }
                 Err(error) => {
-                    tracing::debug!(reason = error.reason, "a clean-up step is tried again");
+                    tracing::debug!(reason = error.reason, "cleanup step failed; retrying");
                     manager.stands_still(error.reason);
                     sleep(AGAIN_AFTER).await;
                 }
@@ -98,14 +98,17 @@ pub fn start(on: Expiration, end: CancellationToken) {
     }));
 }
 
-/// Since when the manager is held: a restored state may hold leases whose credentials were
-/// renewed, or ended, since it was saved. What has expired isn't cleared away until an operator says
-/// so; use is refused as ever. What is revoked, old events and kept answers go all the same, and quotas count.
+/// Returns the time since which expiration has been held, or `None` if it is not held.
+///
+/// A restore holds expiration, because leases in the snapshot may have been renewed or revoked
+/// since it was taken. Expired records are still rejected on use, but are not deleted until an
+/// operator resumes expiration. Revocation cleanup, deletion of old events and idempotency records,
+/// and quota counting continue.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn hold_of(state: &StateView) -> Result<Option<UnixMillis>, Error> {
-    // Only a restore writes one.
+    // Only a restore writes a hold.
     match state.0.restores() {
         0 => Ok(None),
         _ => Ok(read_plain::<ExpirationHolds>(state, &())?),
@@ -115,33 +118,33 @@ pub fn hold_of(state: &StateView) -> Result<Option<UnixMillis>, Error> {
 struct Manager<'a> {
     on: &'a Expiration,
     rounds: Rounds,
-    /// When a step was committed last, or nothing was left to do.
+    /// When the manager last committed a step or was idle.
     progress: Instant,
 }
 
-/// What became of a step.
+/// The result of one step.
 enum Outcome {
-    /// It was committed.
+    /// A step of this job was committed.
     Progress(Kind),
-    /// It was refused for this reason: a smaller or another one comes next.
+    /// The step was rejected for this reason. A smaller step or another job runs next.
     Refused(&'static str),
-    /// There was nothing to do.
+    /// No job has work.
     Idle(Sleep),
 }
 
-/// Nothing is left to do for now.
+/// How long an idle manager sleeps.
 struct Sleep {
-    /// A row that is written meanwhile and is due before this ends it.
+    /// A newly written row that is due before this time ends the sleep early.
     until: UnixMillis,
     at_most: Duration,
 }
 
 impl Manager<'_> {
-    /// One bounded step, or how long to sleep.
+    /// Runs one bounded step of the next job that has work, or returns how long to sleep.
     async fn step(&mut self) -> Result<Outcome, Error> {
         let deadline = Instant::now() + STEP_WAIT;
         self.rounds.try_again();
-        // Before the state is pinned, and kept whatever becomes of this step.
+        // Take the wakeup before pinning the state, and rewind the cursors even if this step fails.
         let told = self.on.due.take();
         if let Some((earliest, _)) = told {
             self.rounds.due.rewind(earliest);
@@ -151,7 +154,7 @@ impl Manager<'_> {
         self.on.due.pinned(told, pinned.state.revision());
         let held = hold_of(&pinned.state)?.is_some();
         self.tell_hold(held);
-        // After the state is pinned: so they open all that is in it.
+        // Fetch the keys after pinning, so that they can decrypt everything in the pinned state.
         let keys = self.on.state.keys.get().ok_or_else(Error::sealed)?;
         for kind in self.rounds.order() {
             if !self.rounds.has_turns(kind, held) {
@@ -167,7 +170,8 @@ impl Manager<'_> {
                         .await;
                 }
                 Err(error) => {
-                    // What can't be read must stop neither the other kinds nor the rest of its own.
+                    // An unreadable record must block neither the other jobs nor the rest of this
+                    // one.
                     self.rounds.pass(kind);
                     self.refused(kind, rows, error.reason, &keys, &pinned);
                     return Ok(Outcome::Refused(error.reason));
@@ -178,7 +182,8 @@ impl Manager<'_> {
         Ok(Outcome::Idle(idle(&self.rounds, held, &view, pinned.now)?))
     }
 
-    /// Commits a step about `rows` at most. One that is too large is planned anew, about half of them.
+    /// Commits a step that covers at most `rows` rows. If the step is too large, the next one
+    /// covers half as many.
     async fn commit(
         &mut self,
         kind: Kind,
@@ -196,7 +201,8 @@ impl Manager<'_> {
             }
             match self.on.state.node.submit(txn, deadline).await {
                 Ok(_) => {}
-                // Somebody was faster: the next look sees what came of it. A smaller step meets fewer.
+                // The next step sees the conflicting write. A smaller step is less likely to
+                // conflict.
                 Err(SubmitError::Conflict) => {
                     self.rounds.shrink(kind, rows);
                     return Ok(Outcome::Refused("CONFLICT"));
@@ -216,8 +222,8 @@ impl Manager<'_> {
         Ok(Outcome::Progress(kind))
     }
 
-    /// A step can't be carried out: the next one of its kind is about half as many rows. If it was about
-    /// one alone, that is set aside.
+    /// Halves the job's batch size after a failed step. If the step covered only one row, moves
+    /// that row to the retry queue.
     fn refused(
         &mut self,
         kind: Kind,
@@ -236,13 +242,13 @@ impl Manager<'_> {
         self.on.problems.set(
             SET_ASIDE,
             format!(
-                "{count} of the things that have ended can't be cleared away ({reason}, {kind:?}): they are \
-                 refused all the same, and clean-up tries them again later. The log says more."
+                "Failed to clean up {count} expired or revoked items ({reason}, {kind:?}). \
+                 They remain invalid, and cleanup will be retried. See the log for details."
             ),
         );
     }
 
-    /// Shows how late it was.
+    /// Records how long after its expiry time each row was deleted.
     fn tell(&self, done: &Done) {
         let (Done::Expired(rows) | Done::Answered(rows)) = done else {
             return;
@@ -263,8 +269,8 @@ impl Manager<'_> {
             false => problems.clear(HELD),
             true => problems.set(
                 HELD,
-                "Expiration is held since a restore: what has expired is refused, but not cleared away until \
-                 an operator resumes expiration.",
+                "Expiration is held after a restore. Expired tokens and leases are \
+                 rejected, but are not deleted until an operator resumes expiration.",
             ),
         }
     }
@@ -278,15 +284,15 @@ impl Manager<'_> {
         let since = self.progress.elapsed();
         if since >= STUCK_AFTER {
             let text = format!(
-                "Nothing that has ended was cleared away for {} s, although there is something to clear away \
-                 ({reason}): it is refused all the same, but takes up room.",
+                "Cleanup has pending work but has made no progress for {} s ({reason}). \
+                 Expired and revoked records remain invalid, but still use storage.",
                 since.as_secs()
             );
             self.on.problems.set(STUCK, text);
         }
     }
 
-    /// Nothing is left to do, but for what is set aside.
+    /// Clears the retry problem if the retry queue is empty. Called when no job has work.
     fn is_idle(&mut self) {
         if self.rounds.aside.is_settled() {
             self.on.metrics.set_aside(0);
@@ -296,7 +302,7 @@ impl Manager<'_> {
 }
 
 impl Drop for Manager<'_> {
-    /// Another node does it from now on.
+    /// Clears this node's problems and retry gauge, because the next active node takes over.
     fn drop(&mut self) {
         self.on.metrics.set_aside(0);
         for problem in [STUCK, SET_ASIDE, HELD] {
@@ -305,8 +311,8 @@ impl Drop for Manager<'_> {
     }
 }
 
-/// How long there is nothing to do. What is due wakes nobody while it has no turns: it is held, or
-/// set aside as a whole until it is tried again.
+/// Returns how long to sleep. Due rows do not wake the manager while the expiry job cannot run,
+/// either because it is held or because the whole job is in the retry queue.
 fn idle(rounds: &Rounds, held: bool, view: &View<'_>, now: UnixMillis) -> Result<Sleep, ReadError> {
     if !rounds.has_turns(Kind::Expiry, held) {
         return Ok(Sleep {
@@ -317,7 +323,7 @@ fn idle(rounds: &Rounds, held: bool, view: &View<'_>, now: UnixMillis) -> Result
     Ok(sleep_until(token::next_due(view, &rounds.due)?, now))
 }
 
-/// Until the next row is due, within bounds.
+/// Sleeps until the next row is due, for between 1 ms and `SLEEP_MAX`.
 fn sleep_until(next: Option<UnixMillis>, now: UnixMillis) -> Sleep {
     let until = next.unwrap_or(UnixMillis::new(u64::MAX));
     let left = Duration::from_millis(until.get().saturating_sub(now.get()));
@@ -347,7 +353,7 @@ mod tests {
         assert_eq!((ms(at(9_000)), ms(None)), (250, 250));
     }
 
-    /// Nor does what is written meanwhile: there would be a step for each lease that is granted.
+    /// Newly written rows must not wake it either, or each new lease would trigger a step.
     #[test]
     fn what_is_due_wakes_nobody_while_it_has_no_turns() {
         let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
@@ -367,7 +373,7 @@ mod tests {
         let mut rounds = Rounds::default();
         assert_eq!(sleeps(&rounds, false), (900, Duration::from_millis(1)));
         assert_eq!(sleeps(&rounds, true), (0, SLEEP_MAX));
-        // Nobody can say which row it is that can't be worked off.
+        // The failing row is unknown, so the whole job is deferred.
         rounds.aside.put(Kind::Expiry, None, None);
         assert_eq!(sleeps(&rounds, false), (0, SLEEP_MAX));
     }

@@ -1,6 +1,6 @@
-//! Where the expiration manager stands, and whose turn it is: expiry takes every other step
-//! while there is clean-up to do, so that neither holds up the other. Only a shortcut: an
-//! empty one is always right.
+//! Schedules expiration and cleanup jobs, and holds their cursors. Expiry gets every other step
+//! while there is cleanup to do, so that neither starves the other. The state is only an
+//! optimization: starting from an empty scheduler is always correct.
 
 use std::collections::BTreeMap;
 
@@ -16,41 +16,44 @@ use tenure_core::{
 use super::aside::Aside;
 use crate::limits::{CREDENTIALS_ENDED_AT_ONCE, REVOKED_PATHS_LOOK_MS};
 
-/// After so many rows that were deleted one by one, what they left is deleted as a range.
+/// After this many individual row deletions, a range deletion covers them in the time index.
 pub(super) const TRIM_AFTER_ROWS: usize = 4_096;
 
-/// What there is to do.
+/// A kind of expiration or cleanup job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// What is due.
+    /// Deletes expired tokens, leases and idempotency records.
     Expiry,
-    /// The trees of revoked tokens.
+    /// Deletes revoked token trees.
     Tokens,
-    /// The leases under revoked prefixes.
+    /// Deletes the leases under revoked prefixes.
     Prefixes,
-    /// What revoked paths and ended tokens have left.
+    /// Deletes the tokens under revoked source paths, and the cubbyholes of removed tokens.
     CleanupQueue,
-    /// Revoked paths that are kept no longer.
+    /// Deletes source path tombstones that are past their retention period.
     OldPaths,
-    /// What revoked tokens left whose children live on.
+    /// Deletes the orphan markers of revoked tokens whose children were kept.
     Markers,
-    /// The head of the time index.
+    /// Range-deletes the processed head of the time index.
     Trim,
-    /// The oldest events.
+    /// Deletes the oldest events.
     Events,
-    /// What was there before a lease-count quota.
+    /// Counts the records that predate a lease count quota.
     Quotas,
-    /// Of what is due the kept answers alone.
+    /// Deletes expired idempotency records while expiration is held after a restore.
     Answers,
 }
 
 impl Kind {
-    /// Whether it has its turns while the manager is held, or isn't. After a restore what time has ended is held: it may
-    /// have been renewed since. A revocation is final, and credentials in other systems end only by its clean-up.
+    /// Returns whether the job runs, given whether expiration is held.
+    ///
+    /// After a restore, deletion by expiry time is held, because a record may have been renewed
+    /// since the snapshot. Revocation cleanup continues: a revocation is final, and only its
+    /// cleanup revokes credentials in external systems.
     pub(super) fn has_turns(self, held: bool) -> bool {
         match self {
             Self::Expiry | Self::Trim | Self::OldPaths => !held,
-            // Else they go with all that is due.
+            // Otherwise the expiry job deletes these records.
             Self::Answers => held,
             Self::Tokens | Self::Prefixes | Self::CleanupQueue | Self::Markers => true,
             Self::Events | Self::Quotas => true,
@@ -58,7 +61,7 @@ impl Kind {
     }
 }
 
-/// One round.
+/// The round-robin order of the jobs.
 const ROUND: [Kind; 16] = [
     Kind::Expiry,
     Kind::Tokens,
@@ -74,91 +77,93 @@ const ROUND: [Kind; 16] = [
     Kind::Events,
     Kind::Expiry,
     Kind::Quotas,
-    // Hardly ever anything.
+    // Rarely has work.
     Kind::OldPaths,
-    // Expiry has no turns while this has.
+    // Runs only while the expiry job is held.
     Kind::Answers,
 ];
 
-/// A step that was committed.
+/// The progress that a step makes once it is committed.
 pub(super) enum Done {
-    /// The rows that were due.
+    /// The due rows that were processed.
     Expired(Vec<Due>),
-    /// The rows that were due: the answers among them are gone, the others stay.
+    /// The due rows that were scanned. Only the idempotency records among them were deleted.
     Answered(Vec<Due>),
     Cleaned(Vec<(TokenHash, Progress)>),
     CleanedPrefix(NameChain, PrefixProgress),
     CleanedPath(NameChain, PathProgress),
     CleanedCubbyhole(TokenHash),
-    /// The revoked paths up to this one; `None`: all.
+    /// Source path tombstones were scanned up to this one, or to the end if `None`.
     LookedAtPaths(Option<NameChain>, UnixMillis),
     Swept,
     Counted,
-    /// Up to here.
+    /// The time index was trimmed up to this time.
     Trimmed(UnixMillis),
     Tidied(Tidied),
 }
 
-/// Where everything stands.
+/// The position in the round-robin order, and each job's cursor.
 #[derive(Default)]
 pub(super) struct Rounds {
     turn: usize,
-    /// Behind the last row of the time index that was dealt with.
+    /// Positioned after the last processed row of the time index.
     pub(super) due: DueCursor,
-    /// Behind the last one that was looked at for answers. Its own: what is held is still to be
-    /// dealt with.
+    /// Positioned after the last row scanned for idempotency records. It is separate from `due`,
+    /// because the held rows still have to be processed.
     pub(super) answers: DueCursor,
-    /// Where the last trim ended, what was deleted since, and up to where.
+    /// Where the last trim ended. The next two fields count the rows deleted since, and hold their
+    /// latest expiry time.
     pub(super) trimmed: DueCursor,
     deleted: usize,
     deleted_to: Option<UnixMillis>,
     tokens: BTreeMap<TokenHash, Cursor>,
-    /// The tombstone that had the last turn.
+    /// The token tombstone that was processed last.
     token: Option<TokenHash>,
     prefixes: BTreeMap<NameChain, PrefixCursor>,
     pub(super) prefix: Option<NameChain>,
     paths: BTreeMap<NameChain, PathCursor>,
-    /// The leftover that had the last turn.
+    /// The cleanup task that was processed last.
     pub(super) leftover: Option<CleanupTask>,
-    /// The revision of the state in which none was left.
+    /// The revision at which the cleanup queue was last found empty.
     pub(super) nothing_left: Option<u64>,
-    /// The revoked path that was looked at last, and when the next look is due.
+    /// The source path tombstone that was scanned last. The next field is the time of the next
+    /// scan.
     pub(super) old_path: Option<NameChain>,
     pub(super) next_old_paths: UnixMillis,
-    /// What is known of the events.
+    /// The state of event cleanup.
     pub(super) events: Tidy,
-    /// The orphan marker that was looked at last.
+    /// The orphan marker that was checked last.
     pub(super) marker: Option<TokenHash>,
-    /// The revision of the lease-count quotas at which none was counting.
+    /// The revision of the lease count quotas at which none needed counting.
     pub(super) counted: Option<u64>,
-    /// The head of the time index is full of credentials, which wait for another system anyway: expiry takes small
-    /// steps, and rests after each.
+    /// Set when the head of the time index is mostly external credentials, whose revocation waits
+    /// for an external system anyway. Expiry then takes small steps and pauses after each.
     pub(super) is_paced: bool,
-    /// Rows that a step of a kind may be about, where that is less than usual.
+    /// Batch sizes of the jobs whose steps were shrunk.
     rows_max: BTreeMap<Kind, usize>,
-    /// What can't be worked off for now.
+    /// Failed work that is waiting for its backoff.
     pub(super) aside: Aside,
 }
 
 impl Rounds {
-    /// The kinds in the order in which they are asked now.
+    /// Returns the jobs in the order in which to poll them for the next step.
     pub(super) fn order(&self) -> impl Iterator<Item = Kind> + use<> {
         let turn = self.turn;
         (0..ROUND.len()).filter_map(move |step| ROUND.get((turn + step) % ROUND.len()).copied())
     }
 
-    /// Whether a kind has its turns now: it isn't held, nor set aside as a whole.
+    /// Returns whether a job can run: it is neither held nor deferred as a whole.
     pub(super) fn has_turns(&self, kind: Kind, held: bool) -> bool {
         kind.has_turns(held) && !self.aside.has_all(kind)
     }
 
-    /// The same kind had its turn: the next one begins.
+    /// Advances the round-robin position past this job.
     pub(super) fn pass(&mut self, kind: Kind) {
         let skipped = self.order().position(|next| next == kind).unwrap_or(0);
         self.turn = (self.turn + skipped + 1) % ROUND.len();
     }
 
-    /// Rows that the next step of a kind may be about.
+    /// Returns the maximum number of rows for the job's next step.
     pub(super) fn rows_max(&self, kind: Kind) -> usize {
         let most = match self.paces(kind) {
             true => CREDENTIALS_ENDED_AT_ONCE,
@@ -169,19 +174,20 @@ impl Rounds {
             .map_or(most, |rows| most.min(*rows))
     }
 
-    /// Whether a rest follows each step of a kind for now.
+    /// Returns whether the manager currently pauses after each step of this job.
     pub(super) fn paces(&self, kind: Kind) -> bool {
         self.is_paced && kind == Kind::Expiry
     }
 
-    /// A step about `rows` was refused: the next one is about half of them. False if it was about one
-    /// alone.
+    /// Halves the batch size after a step of `rows` rows was rejected. Returns false if the step
+    /// covered only one row.
     pub(super) fn shrink(&mut self, kind: Kind, rows: usize) -> bool {
         self.rows_max.insert(kind, (rows / 2).max(1));
         rows > 1
     }
 
-    /// A step about `rows` at most went well, and could have been twice as large.
+    /// Doubles the batch size after a step of at most `rows` rows used no more than half of the
+    /// byte limit.
     pub(super) fn grow(&mut self, kind: Kind, rows: usize) {
         if rows * 2 >= CLEANUP_ROWS_MAX {
             self.rows_max.remove(&kind);
@@ -190,7 +196,7 @@ impl Rounds {
         }
     }
 
-    /// Tries what was set aside once more, if it is time.
+    /// Makes deferred work eligible again if its backoff has elapsed.
     pub(super) fn try_again(&mut self) {
         let Some(due_from) = self.aside.try_again() else {
             return;
@@ -202,8 +208,8 @@ impl Rounds {
         }
     }
 
-    /// The pending tombstones of tokens, each once, from the one after the last turn on, and where
-    /// the clean-up of each stands.
+    /// Returns each pending token tombstone once, with its cleanup cursor, starting after the one
+    /// that was processed last.
     pub(super) fn trees<'a>(
         &'a self,
         set: &'a Revocations,
@@ -217,7 +223,7 @@ impl Rounds {
             .map(|top| (top, self.tokens.get(&top).cloned().unwrap_or_default()))
     }
 
-    /// The revoked prefix whose turn it is.
+    /// Returns the next revoked prefix to clean up.
     pub(super) fn next_prefix(&self, set: &Revocations) -> Option<NameChain> {
         let mut last = self.prefix.clone();
         let mut all = (0..set.prefixes_len()).map_while(|_| {
@@ -227,7 +233,7 @@ impl Rounds {
         all.find(|prefix| !self.aside.has_row(|| key_of::<PrefixTombstones>(prefix)))
     }
 
-    /// The orphan marker whose turn it is.
+    /// Returns the next orphan marker to check.
     pub(super) fn next_marker(&self, set: &Revocations) -> Option<TokenHash> {
         let mut last = self.marker;
         let mut all = (0..set.markers_len()).map_while(|_| {
@@ -245,12 +251,12 @@ impl Rounds {
         self.paths.get(path).cloned().unwrap_or_default()
     }
 
-    /// Up to where the head of the index is to be trimmed, if it is time.
+    /// Returns the time up to which the time index should be trimmed, if a trim is due.
     pub(super) fn trim_to(&self) -> Option<UnixMillis> {
         self.deleted_to.filter(|_| self.deleted >= TRIM_AFTER_ROWS)
     }
 
-    /// Takes note of a step that was committed.
+    /// Advances the cursors after a step was committed.
     pub(super) fn settle(&mut self, done: Done) {
         match done {
             Done::Expired(rows) => {
@@ -319,7 +325,7 @@ mod tests {
         }
     }
 
-    /// Who gets the next turns while these have work.
+    /// Returns the next `count` jobs to be scheduled, if only the `busy` jobs have work.
     fn turns(rounds: &mut Rounds, busy: &[Kind], count: usize) -> Vec<Kind> {
         let mut had = Vec::new();
         for _ in 0..count {
@@ -349,7 +355,7 @@ mod tests {
         assert_eq!(turns(&mut rounds, &[Expiry], 3), [Expiry; 3]);
     }
 
-    /// Planted bug: a held manager that does nothing at all. Caught in `tests/e2e/backup`.
+    /// That a held manager really runs these jobs is tested in `tests/e2e/backup`.
     #[test]
     fn only_what_time_has_ended_is_held() {
         use Kind::{Answers, CleanupQueue, Events, Markers, Prefixes, Quotas, Tokens};
@@ -405,7 +411,7 @@ mod tests {
             trees.map(|(top, _)| top).collect()
         };
         assert_eq!(order(&rounds), [1, 2, 3, 4].map(hash));
-        // There was time for two of them.
+        // The step covered only two of the trees.
         let more = |n| (hash(n), Progress::More(Cursor::default()));
         rounds.settle(Done::Cleaned(vec![more(1), more(2)]));
         assert_eq!(order(&rounds), [3, 4, 1, 2].map(hash));
@@ -462,7 +468,7 @@ mod tests {
         assert_eq!(rounds.trim_to(), None);
         rounds.settle(Done::Expired(vec![due(50); TRIM_AFTER_ROWS - 1]));
         assert_eq!(rounds.trim_to(), None);
-        // A row in front of the cursor doesn't take the end back.
+        // An earlier row does not move the trim point back.
         rounds.settle(Done::Expired(vec![due(40)]));
         let end = rounds.trim_to().unwrap();
         assert_eq!(end, UnixMillis::new(50));

@@ -1,4 +1,4 @@
-//! What one step of each kind is: a bounded transaction, planned on a pinned state. Commits nothing.
+//! Plans one step of each job: a bounded transaction on a pinned state. Nothing is committed here.
 
 use bytes::Bytes;
 use tenure_core::{
@@ -22,11 +22,11 @@ use crate::{
     state::{Pinned, Unsealed},
 };
 
-/// Orphan markers that are looked at before a sleep: one stays as long as a child lives,
-/// which may be for ever.
+/// The number of orphan markers to check before giving up for this step. A marker stays as long as
+/// a child token is valid, which may be forever.
 const MARKERS_A_LOOK: usize = 8;
 
-/// A step that is planned.
+/// A planned step.
 pub(super) struct Step {
     pub(super) reads: Reads,
     pub(super) txn: Txn,
@@ -34,7 +34,7 @@ pub(super) struct Step {
 }
 
 impl Manager<'_> {
-    /// The next step of a kind, about `rows` at most, if there is anything to do.
+    /// Plans the job's next step over at most `rows` rows. Returns `None` if the job has no work.
     pub(super) fn plan(
         &mut self,
         kind: Kind,
@@ -97,7 +97,7 @@ impl Manager<'_> {
         }))
     }
 
-    /// What the next step of a kind begins with: its storage key, and when it was due.
+    /// Returns the storage key and the due time of the first row of the job's next step, if known.
     pub(super) fn first_of(
         &self,
         kind: Kind,
@@ -135,7 +135,7 @@ impl Manager<'_> {
         Ok((row, None))
     }
 
-    /// The rows that are due behind a cursor, and those of them that aren't set aside.
+    /// Returns the due rows after a cursor, and the subset of them that is not deferred.
     fn due(
         &self,
         context: token::Context<'_>,
@@ -166,12 +166,12 @@ impl Manager<'_> {
             leases = plan.response.leases,
             tokens = plan.response.tokens,
             late_ms = context.now.get().saturating_sub(first.get()),
-            "clearing away what has ended"
+            "deleting expired records"
         );
         Ok(Some((plan.txn, Done::Expired(due))))
     }
 
-    /// Clears away the answers among what is due.
+    /// Deletes only the idempotency records among the due rows.
     fn forget_answers(
         &self,
         context: token::Context<'_>,
@@ -186,7 +186,7 @@ impl Manager<'_> {
         Ok(Some((plan.txn, Done::Answered(due))))
     }
 
-    /// The next thing that was left over, in rounds. None is looked for until apply tells of one.
+    /// Returns the next cleanup task that is not deferred, wrapping around at the end of the queue.
     fn next_leftover(&self, view: &View<'_>) -> Result<Option<CleanupTask>, Error> {
         let (mut after, mut round) = (self.rounds.leftover.clone(), false);
         loop {
@@ -202,6 +202,8 @@ impl Manager<'_> {
         }
     }
 
+    /// Plans the next cleanup task. An empty queue is not scanned again until apply reports a new
+    /// task.
     fn clean_up_leftover(
         &mut self,
         context: token::Context<'_>,
