@@ -1,6 +1,6 @@
-//! The one place that turns what went wrong into what a client sees: a gRPC code, a reason
-//! that programs can match on (`google.rpc.ErrorInfo`, domain `tenure`), and whether the
-//! call may have been applied. Messages never hold a secret.
+//! Converts internal errors into the errors that clients see: a gRPC code, a machine-readable
+//! reason (`google.rpc.ErrorInfo`, domain `tenure`), and whether the request may have been applied.
+//! Messages never contain a secret.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,34 +27,34 @@ use tenure_raft::{
 };
 use tonic::{Code, Status};
 
-/// The fact that a lease was looked for among the caller's own alone.
+/// Error metadata key: only the caller's own leases were searched.
 pub const AMONG_OWN: &str = "among_own";
 
-/// The fact which mount a refusal is about; its path ends with a slash.
+/// Error metadata key: the path of the mount that the error concerns, with a trailing slash.
 pub const MOUNT: &str = "mount";
 
-/// A refusal, ready for the wire.
+/// An error in the form that is sent to clients.
 #[derive(Clone, Debug)]
 pub struct Error {
     /// gRPC code.
     pub code: Code,
-    /// UPPER_SNAKE reason.
+    /// Machine-readable reason, in UPPER_SNAKE case.
     pub reason: &'static str,
-    /// For people.
+    /// Human-readable message.
     pub message: String,
-    /// Whether the call changed anything.
+    /// Whether the request may have been applied.
     pub applied: Applied,
-    /// One more fact for programs.
+    /// An optional key and value for the `ErrorInfo` metadata.
     pub fact: Option<(&'static str, String)>,
-    /// When it may be made again, if that is known.
+    /// How long to wait before retrying, if known.
     pub retry_after: Option<Duration>,
-    /// What no policy grants: for the log.
+    /// Details of a policy denial, for the log.
     pub denial: Option<Arc<Denial>>,
 }
 
 impl Error {
-    /// Writes down who was denied what, and by which rule: an operator is asked for it. The caller may
-    /// not know all of it.
+    /// Logs who was denied what, and by which rule. The caller may not be allowed to see all of
+    /// this, so operators need it to diagnose denials.
     pub fn log_denial(&self) {
         let Some(denial) = &self.denial else {
             return;
@@ -64,11 +64,11 @@ impl Error {
             capability = denial.operation.needs().as_str(),
             accessor = denial.accessor.as_ref().map_or("", Accessor::as_str),
             rule = denial.because(),
-            "a call was denied"
+            "request denied by policy"
         );
     }
 
-    /// A refusal that changed nothing.
+    /// Creates an error for a request that was not applied.
     pub fn new(code: Code, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -81,9 +81,9 @@ impl Error {
         }
     }
 
-    /// Too many key shares in a short time.
+    /// The rate limit for key shares was exceeded.
     pub fn too_many_shares(retry_after: Duration) -> Self {
-        let message = "too many key shares were given: try again a little later";
+        let message = "too many key shares submitted; try again later";
         Self {
             retry_after: Some(retry_after),
             ..Self::new(Code::ResourceExhausted, "TOO_MANY_SHARES", message)
@@ -95,43 +95,43 @@ impl Error {
         Self::new(Code::Unavailable, "SEALED", "this node is sealed")
     }
 
-    /// The node belongs to no cluster yet.
+    /// The node does not belong to a cluster yet.
     pub fn not_initialized() -> Self {
         let message = "this node is not initialized";
         Self::new(Code::Unavailable, "NOT_INITIALIZED", message)
     }
 
-    /// One answer for absent, unknown, expired and revoked tokens.
+    /// The single error for missing, unknown, expired and revoked tokens.
     pub fn invalid_token() -> Self {
         let message = "permission denied: the token is missing or not valid";
         Self::new(Code::Unauthenticated, "INVALID_TOKEN", message)
     }
 
-    /// Bad input.
+    /// The request contains an invalid argument.
     pub fn invalid_argument(message: impl Into<String>) -> Self {
         Self::new(Code::InvalidArgument, "INVALID_ARGUMENT", message)
     }
 
-    /// No node is active now.
+    /// The cluster currently has no active node.
     pub fn no_active_node() -> Self {
         let message = "no node is active at the moment";
         Self::new(Code::Unavailable, "NO_ACTIVE_NODE", message)
     }
 
-    /// The caller asked that its call isn't passed on, and this node doesn't carry it out.
+    /// The request needs the active node, but the caller disabled forwarding.
     pub fn not_passed_on() -> Self {
-        let message = "this node is not the active one, and was asked not to pass the call on";
+        let message = "this node is not the active node, and the request disabled forwarding";
         Self::new(Code::FailedPrecondition, "NOT_PASSED_ON", message)
     }
 
-    /// The call is about this node, but its token's use count is kept by the active one.
+    /// The request is node-local, but only the active node can spend a use of its token.
     pub fn needs_active_node() -> Self {
-        let message = "a token with limited uses can make this call on the active node only: it is about \
-             the node that it is sent to";
+        let message = "this request is not forwarded, so a token with limited uses must send it to \
+             the active node";
         Self::new(Code::FailedPrecondition, "USE_LIMITED_TOKEN", message)
     }
 
-    /// The active node was lost during the call.
+    /// The active node was lost during the request.
     pub fn active_node_lost(applied: Applied) -> Self {
         let message = match applied {
             Applied::No => "the active node was lost; nothing was applied",
@@ -143,7 +143,8 @@ impl Error {
         }
     }
 
-    /// What follows a commit can't say that nothing was applied: a token has paid with a use.
+    /// Adjusts an error that occurred after a commit, such as the one that spends a token use. Such
+    /// an error must not claim that nothing was applied.
     pub fn behind_a_commit(self) -> Self {
         match self.reason {
             "NO_ACTIVE_NODE" | "SEALED" => Self::active_node_lost(Applied::Maybe),
@@ -163,35 +164,36 @@ impl Error {
         }
     }
 
-    /// Events that a watch asks for are gone.
+    /// The events that a watch requested have been deleted.
     pub fn compacted(oldest: u64) -> Self {
-        let message = "events of this revision are gone: list the leases, and watch from behind the \
-             revision of the list";
+        let message = "events at this revision have been compacted; list the leases, then watch from \
+             after the list's revision";
         Self {
             fact: Some(("oldest_revision", oldest.to_string())),
             ..Self::new(Code::OutOfRange, "COMPACTED", message)
         }
     }
 
-    /// A stream too many.
+    /// A limit on open streams was reached.
     pub fn too_many_streams() -> Self {
         let message =
-            "too many streams are open: of this token, its tree, this address or this node";
+            "too many open streams for this token, its token tree, this address or this node";
         Self::new(Code::ResourceExhausted, "TOO_MANY_STREAMS", message)
     }
 
-    /// What a stream shows isn't read.
+    /// The client does not read its stream fast enough.
     pub fn slow_consumer() -> Self {
-        let message = "the stream is not read fast enough: resume it behind the last message";
+        let message = "the client is not reading the stream fast enough; resume it after the last \
+             received message";
         Self::new(Code::ResourceExhausted, "SLOW_CONSUMER", message)
     }
 
-    /// The node stops.
+    /// The node is shutting down.
     pub fn stopping() -> Self {
-        Self::new(Code::Unavailable, "STOPPING", "this node stops")
+        Self::new(Code::Unavailable, "STOPPING", "this node is shutting down")
     }
 
-    /// The client has made too many calls.
+    /// The client exceeded a rate limit.
     pub fn rate_limited(after: Duration) -> Self {
         let message = "too many requests: a rate limit is exceeded";
         Self {
@@ -200,7 +202,7 @@ impl Error {
         }
     }
 
-    /// A fault of ours. The message says what failed, never with which data.
+    /// An internal error. The message says what failed, and must not include request data.
     pub fn internal(message: impl Into<String>) -> Self {
         Self::new(Code::Internal, "INTERNAL", message)
     }
@@ -246,7 +248,7 @@ impl From<MountError> for Error {
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         if let Some(cause) = refusal.cause {
-            tracing::info!(cause, reason = refusal.reason, "a call is refused");
+            tracing::info!(cause, reason = refusal.reason, "request rejected");
         }
         refused(refusal.kind, refusal.reason, &refusal)
     }
@@ -267,7 +269,8 @@ impl From<CountError> for Error {
 impl From<LeaseError> for Error {
     fn from(error: LeaseError) -> Self {
         Self {
-            // The HTTP API calls a lease that isn't there revoked, but not one that may be another's.
+            // The HTTP API treats a missing lease as revoked, unless it may belong to another
+            // token.
             fact: matches!(error, LeaseError::NotFoundAmongOwn)
                 .then(|| (AMONG_OWN, true.to_string())),
             ..refused(error.kind(), error.reason(), &error)
@@ -275,7 +278,7 @@ impl From<LeaseError> for Error {
     }
 }
 
-/// What a failed join says to its caller.
+/// Converts a failed join into the error for its caller.
 impl From<&JoinError> for Error {
     fn from(error: &JoinError) -> Self {
         let (code, reason) = match error {
@@ -291,7 +294,7 @@ impl From<&JoinError> for Error {
     }
 }
 
-/// What a rule refused.
+/// Converts an error from a rule in `core`.
 fn refused(
     kind: ErrorKind,
     reason: &'static str,
@@ -356,7 +359,7 @@ impl From<BarrierError> for Error {
     }
 }
 
-/// The log says what failed; the client only that something of ours did.
+/// Logs the full error chain and returns a generic storage error to the client.
 fn storage(error: &dyn std::error::Error) -> Error {
     let mut chain = error.to_string();
     let mut source = error.source();
@@ -364,11 +367,11 @@ fn storage(error: &dyn std::error::Error) -> Error {
         chain = format!("{chain}: {cause}");
         source = cause.source();
     }
-    tracing::error!(error = chain, "a record can't be read or sealed");
+    tracing::error!(error = chain, "failed to read or encrypt a record");
     Error::new(
         Code::Unavailable,
         "STORAGE",
-        "the state can't be read at the moment",
+        "failed to read the state; see the server log",
     )
 }
 
@@ -378,7 +381,7 @@ impl From<SubmitError> for Error {
             SubmitError::Conflict => Self::new(
                 Code::Aborted,
                 "CONFLICT",
-                "a record that the request read was changed meanwhile; nothing was applied",
+                "a record that the request read was modified concurrently; nothing was applied",
             ),
             SubmitError::NotActive => Self::no_active_node(),
             SubmitError::Expired => Self::deadline(Applied::No),
@@ -434,11 +437,11 @@ impl From<ReadError> for Error {
             ReadError::Replacing => Self::new(
                 Code::Unavailable,
                 "STATE_REPLACED",
-                "this node is taking in a snapshot; try again",
+                "this node is installing a snapshot; try again",
             ),
             ReadError::State(message) => {
-                tracing::error!(%message, "the state can't be read");
-                Self::internal("the state can't be read")
+                tracing::error!(%message, "failed to read the state");
+                Self::internal("failed to read the state")
             }
         }
     }

@@ -1,5 +1,5 @@
-//! The parts of a running node that calls act on. Each part takes what it needs; this struct only hands them
-//! to the calls of operators, and nothing below the pipeline may know it.
+//! The components of a running node, bundled for operator requests. Each component takes only its
+//! own dependencies; code below the pipeline must not depend on this struct.
 
 use std::sync::Arc;
 
@@ -11,22 +11,22 @@ use crate::{
     telemetry::NodeMetrics,
 };
 
-/// One node.
+/// A running node.
 pub struct Instance {
     /// The replicated state.
     pub state: State,
-    /// The seal of this node.
+    /// This node's seal.
     pub sealer: Arc<Sealer>,
-    /// What quorums are about to do.
+    /// Rekey and generate-root attempts in progress.
     pub attempts: Attempts,
-    /// How fast key shares may be given.
+    /// The rate limit for key share submissions.
     pub share_rate: Arc<ShareRate>,
-    /// For people.
+    /// The cluster's display name.
     pub cluster_name: String,
-    /// What this node counts.
+    /// This node's metrics.
     pub metrics: NodeMetrics,
-    /// Where calls are recorded.
+    /// The audit devices.
     pub audit: Arc<Audit>,
-    /// What is wrong with this node although it serves.
+    /// This node's current health problems.
     pub problems: Arc<Problems>,
 }

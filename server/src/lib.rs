@@ -1,7 +1,7 @@
-//! The Tenure process: what turns requests into decisions and decisions into commits.
+//! The Tenure server: the gRPC and HTTP APIs, the request pipeline, and the background tasks.
 //!
-//! What comes in is bounded, named and measured by the edge (`tenure_edge`), which decides nothing about
-//! tokens or policies and hands it on to the `pipeline`.
+//! `tenure_edge` accepts requests, enforces resource limits and records metrics. It makes no
+//! decisions about tokens or policies, and passes each request to the `pipeline`.
 
 pub mod api;
 pub mod audit;

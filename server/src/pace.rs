@@ -1,6 +1,6 @@
-//! Credentials that expire by the thousand are ended with rests in between, so that neither the callers of the cluster
-//! nor those of the other system wait behind them. A revocation waits for one rest at most, and work that is overdue
-//! gets none.
+//! Paces the revocation of credentials that expire in bulk, so that it does not delay clients of
+//! the cluster or of the external system. An explicit revocation waits for at most one pause, and
+//! overdue work is not paced.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use tenure_core::types::UnixMillis;
 
 use crate::limits::{PACE_LATE_MS_MAX, PACE_REST_FACTOR, PACE_REST_MS_MAX};
 
-/// Whether work that has been due since then can still afford rests.
+/// Returns whether work that became due at `due` is still recent enough to be paced.
 pub fn has_time(due: UnixMillis, now: UnixMillis) -> bool {
     now < due.saturating_add_ms(PACE_LATE_MS_MAX)
 }
 
-/// Rests after a step that took so long. On a busy machine steps take longer, and so do the rests.
+/// Pauses in proportion to the last step's duration, so that pauses grow on a busy machine.
 pub async fn rest(took: Duration) {
     let most = Duration::from_millis(PACE_REST_MS_MAX);
     tokio::time::sleep(took.saturating_mul(PACE_REST_FACTOR).min(most)).await;

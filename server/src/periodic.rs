@@ -1,5 +1,5 @@
-//! What backends do at their mounts by themselves, such as rotating keys that are due. The active node runs it now and
-//! then; it only looks at what is replicated, so that another node goes on where it ended.
+//! Runs the backends' periodic tasks, such as scheduled key rotation, on the active node. The tasks
+//! read only replicated state, so the next active node continues where this one stopped.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,17 +24,17 @@ use crate::{
     state::State,
 };
 
-/// How long one commit, or one question to another system, may take.
+/// The timeout for one commit or one external call.
 const STEP_WAIT: Duration = Duration::from_secs(10);
 
-/// Works now and then, for one activation; it ends with `end`.
+/// Spawns the periodic loop, which runs until `deactivated` is cancelled.
 pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
     tokio::spawn(end.run_until_cancelled_owned(async move {
         loop {
             if let Err(error) = all(&state, &credentials).await {
                 tracing::warn!(
                     reason = error.reason,
-                    "what is due at a mount can't be done: it is tried again in a minute"
+                    "periodic mount task failed; retrying in one minute"
                 );
             }
             sleep(Duration::from_millis(PERIODIC_WORK_MS)).await;
@@ -42,17 +42,17 @@ pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken
     }));
 }
 
-/// Does now what is due at a mount.
+/// Runs a mount's periodic task immediately.
 pub async fn now(state: &State, credentials: &Credentials, mount: MountId) {
     if let Err(error) = at_mount(state, credentials, mount).await {
         tracing::warn!(
             reason = error.reason,
-            "what is due at a mount can't be done: it is tried again in a minute"
+            "periodic mount task failed; retrying in one minute"
         );
     }
 }
 
-/// Works at each mount, also when it fails at another one.
+/// Runs every mount's task, even if one fails, and returns the first error.
 async fn all(state: &State, credentials: &Credentials) -> Result<(), Error> {
     let mounts = {
         let pinned = state.pin(false, Instant::now() + STEP_WAIT).await?;
@@ -78,7 +78,7 @@ async fn at_mount(state: &State, credentials: &Credentials, mount: MountId) -> R
     }
 }
 
-/// Does what there is to do on one page, and tells where the next one begins.
+/// Processes one page of a mount's task, and returns the cursor of the next page.
 async fn page(
     state: &State,
     credentials: &Credentials,
@@ -92,7 +92,7 @@ async fn page(
     };
     loop {
         let bounds = state.ttl.load_full();
-        // Threads can't share the answers, but hand them on.
+        // The results are `Send` but not `Sync`, so the closure captures a mutable reference.
         let (known, next_page) = (&mut answers, &mut next);
         let done = state.commit(Instant::now() + STEP_WAIT, move |pinned, view, keys| {
             let context = pinned.context(view, keys, &bounds, &(), None);
@@ -110,7 +110,7 @@ async fn page(
     }
 }
 
-/// Nobody waits for it, so it takes one processor at most.
+/// Executes an external call. No client is waiting, so computations use at most one CPU.
 async fn answer(
     question: &Question,
     state: &State,

@@ -1,6 +1,6 @@
-//! What is wrong with this node while it still serves: a background task that makes no progress,
-//! a disk that is nearly full. Whoever notices it sets it and clears it; health, metrics and the
-//! log tell it. Never holds a secret, or a name or a value of a user.
+//! Health problems of a node that is still running, such as a stalled background task or a nearly
+//! full disk. The code that detects a problem sets and clears it. Problems are exposed through
+//! health responses, metrics and the log, so they never contain secrets, or users' names or values.
 
 use std::{
     collections::BTreeMap,
@@ -20,14 +20,14 @@ use crate::limits::PROBLEM_REPEAT_MS;
 
 const REPEAT_AFTER: Duration = Duration::from_millis(PROBLEM_REPEAT_MS);
 
-/// One problem, as it is now.
+/// A current health problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Its name for programs, such as `expiration_stuck`; from a closed set.
+    /// The machine-readable name, from a fixed set, such as `expiration_stuck`.
     pub kind: &'static str,
-    /// What is wrong, in a sentence for operators.
+    /// A description for operators.
     pub text: String,
-    /// Since when, by this node's wall clock.
+    /// When the problem began, by this node's wall clock.
     pub since: SystemTime,
 }
 
@@ -36,15 +36,15 @@ struct KindLabels {
     kind: &'static str,
 }
 
-/// A kind that was set at least once.
+/// The state of a problem kind that has been set at least once.
 #[derive(Default)]
 struct Known {
     now: Option<Problem>,
-    /// When the log was told of it last.
+    /// When the problem was last logged.
     told: Option<Instant>,
 }
 
-/// The problems of this node: one of each kind at most.
+/// This node's problems, at most one of each kind.
 #[derive(Default)]
 pub struct Problems {
     known: Mutex<BTreeMap<&'static str, Known>>,
@@ -52,18 +52,18 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// No problems, shown in `metrics` from now on.
+    /// Creates an empty set and registers its gauge in `metrics`.
     pub fn new(metrics: &Metrics) -> Self {
         let problems = Self::default();
         metrics.register(|registry| {
-            let help = "1 while this node has a problem of this kind, although it serves";
+            let help = "1 while this node has a health problem of this kind";
             registry.register("problem", help, problems.present.clone());
         });
         problems
     }
 
-    /// There is a problem of this kind. Call it as often as it is seen: the log is told when it
-    /// begins, and now and then while it lasts.
+    /// Sets a problem. It can be called repeatedly: the problem is logged when it begins, and
+    /// periodically while it lasts.
     pub fn set(&self, kind: &'static str, text: impl Into<String>) {
         let text = text.into();
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
@@ -81,19 +81,19 @@ impl Problems {
         self.present.get_or_create(&KindLabels { kind }).set(1);
     }
 
-    /// There is no problem of this kind, or none any more.
+    /// Clears a problem, if it is set.
     pub fn clear(&self, kind: &'static str) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(entry) = known.get_mut(kind) else {
             return;
         };
         if entry.now.take().is_some() {
-            tracing::info!(problem = kind, "a problem has gone");
+            tracing::info!(problem = kind, "problem resolved");
             self.present.get_or_create(&KindLabels { kind }).set(0);
         }
     }
 
-    /// All that there are now, ordered by kind.
+    /// Returns the current problems, ordered by kind.
     pub fn all(&self) -> Vec<Problem> {
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         known
@@ -103,8 +103,8 @@ impl Problems {
     }
 }
 
-/// Looks whether the wall clocks of this node and its cluster can be relied on. Lives are measured
-/// without them, but times that are shown are not.
+/// Reports clock skew and cluster time drift. TTLs do not depend on wall clocks, but displayed
+/// timestamps do.
 pub fn look_at_clocks(problems: &Problems, status: &NodeStatus) {
     let is_far = |off_ms: i64| off_ms.unsigned_abs() > SKEW_YIELD_MS;
     match is_far(status.clock_skew_ms) {
@@ -112,7 +112,8 @@ pub fn look_at_clocks(problems: &Problems, status: &NodeStatus) {
         true => problems.set(
             "clock_skew",
             format!(
-                "This machine's clock is {} s off those of the others: it can't lead the cluster for long.",
+                "This node's clock differs from the other members' clocks by {} s, so it \
+                 cannot stay leader. Synchronize the clock.",
                 status.clock_skew_ms / 1_000
             ),
         ),
@@ -122,8 +123,9 @@ pub fn look_at_clocks(problems: &Problems, status: &NodeStatus) {
         true => problems.set(
             "cluster_time_off",
             format!(
-                "Cluster time is {} s off the clocks, which were wrong at some time: tokens and leases live as \
-                 long as they should, but times that are shown are off until that is made up.",
+                "Cluster time differs from the wall clocks by {} s, because the clocks were \
+                 wrong at some point. Token and lease TTLs are unaffected, but displayed \
+                 timestamps are off until cluster time converges.",
                 status.time_ahead_ms / 1_000
             ),
         ),

@@ -1,16 +1,16 @@
-//! The one source of randomness that the server hands to `core`.
+//! The random number generator that the server passes to `core`.
 
 use tenure_core::random::Random;
 
-/// Randomness of aws-lc, seeded by the system.
+/// The aws-lc generator, seeded by the operating system.
 pub struct SystemRandom;
 
 impl Random for SystemRandom {
     fn fill(&mut self, bytes: &mut [u8]) {
-        // The trait must not return without randomness: keys and tokens would be guessable.
-        // aws-lc fails only when the system's own source does.
+        // Returning without random bytes would make keys and tokens guessable. aws-lc fails only if
+        // the operating system's source does.
         if aws_lc_rs::rand::fill(bytes).is_err() {
-            tracing::error!("the system has no randomness: stopping");
+            tracing::error!("failed to get random bytes from the operating system; aborting");
             std::process::abort();
         }
     }

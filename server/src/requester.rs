@@ -1,15 +1,17 @@
-//! For whom something is done on this node. It holds no token: whether that allowed it is decided already.
+//! Describes the caller of a node-local operation. It holds no token, because authorization has
+//! already happened.
 
 use tokio::time::Instant;
 
-/// Who asked.
+/// The caller of a node-local operation.
 pub struct Requester<'a> {
-    /// Its address, as it is in the logs.
+    /// The caller's address, as it appears in logs.
     pub remote: &'a str,
-    /// Whether a token's policies allowed it. If not, a listener did.
+    /// True if a token's policies allowed the request, false if the listener allows it without a
+    /// token.
     pub permitted: bool,
-    /// Until when it waits.
+    /// The request's deadline.
     pub deadline: Instant,
-    /// Whether a quorum stands behind the state by which it was judged.
+    /// Whether the state used for authorization was confirmed by a quorum.
     pub is_proven: bool,
 }

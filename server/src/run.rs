@@ -1,5 +1,5 @@
-//! The main path of the process: configuration → store → pipeline → listeners, until it is
-//! told to stop; then leadership is handed over, calls drain, keys are forgotten.
+//! Server startup and shutdown. Startup loads the configuration, then starts the store, the
+//! pipeline and the listeners. Shutdown transfers leadership, drains requests and drops the keys.
 
 mod client_listener;
 mod dev;
@@ -64,47 +64,47 @@ use crate::{
     telemetry::NodeMetrics,
 };
 
-/// How long the hand-over of leadership may take when the process is told to stop.
+/// The timeout for the leadership transfer on shutdown.
 const HAND_OVER_WAIT: Duration = Duration::from_millis(limits::HAND_OVER_MS_MAX);
 
-/// Why the server didn't start, or stopped.
+/// The reason the server failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The configuration.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// `default_lease_ttl` or `max_lease_ttl`.
+    /// `default_lease_ttl` or `max_lease_ttl` is invalid.
     #[error("default_lease_ttl, max_lease_ttl: {0}")]
     Ttl(String),
-    /// The `seal` stanza isn't that of the cluster.
+    /// The `seal` stanza does not match the cluster's seal.
     #[error("seal: {0}")]
     Seal(String),
-    /// The store.
+    /// The store failed to start.
     #[error(transparent)]
     Store(#[from] StartError),
-    /// A listener.
+    /// A listener failed to start.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// The system.
-    #[error("{what}: {source}")]
+    /// An operating system call failed.
+    #[error("failed to {what}: {source}")]
     Io {
-        /// What was tried.
+        /// The failed action, as a verb phrase.
         what: &'static str,
-        /// The system's word.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A fault of this build.
+    /// A defect in this build, such as an invalid embedded descriptor set.
     #[error("{0}")]
     Build(String),
     /// Dev mode could not be set up.
     #[error("dev mode: {0}")]
     Dev(String),
-    /// The store stopped by itself.
+    /// The store stopped unexpectedly.
     #[error("the replicated store has stopped; see the log")]
     Stopped,
 }
 
-/// Runs a server with these configuration files or folders until SIGTERM or SIGINT.
+/// Runs a server with these configuration files or directories until SIGTERM or SIGINT.
 ///
 /// # Errors
 /// See [`RunError`].
@@ -120,7 +120,7 @@ pub fn serve(paths: &[PathBuf]) -> Result<(), RunError> {
 /// See [`RunError`].
 pub fn dev(dev: Dev) -> Result<(), RunError> {
     let config = Config::dev(&dev.options).map_err(|source| RunError::Io {
-        what: "making a folder for dev mode",
+        what: "create the dev mode data directory",
         source,
     })?;
     let config = config.dev_with(&dev.config)?;
@@ -128,7 +128,8 @@ pub fn dev(dev: Dev) -> Result<(), RunError> {
     with_runtime(data, run(config, Vec::new(), Some(dev)))
 }
 
-/// `data` goes last: a store that still closes its files would complain of their absence.
+/// Runs `main` on a new runtime. `data` is dropped last, because a store that is still closing
+/// would report its files as missing.
 fn with_runtime(
     data: Option<Arc<TemporaryData>>,
     main: impl Future<Output = Result<(), RunError>>,
@@ -137,7 +138,7 @@ fn with_runtime(
         .enable_all()
         .build()
         .map_err(|source| RunError::Io {
-            what: "starting threads",
+            what: "start the async runtime",
             source,
         })?;
     let result = runtime.block_on(main);
@@ -202,7 +203,7 @@ fn node_config(config: &Config) -> NodeConfig {
 async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Result<(), RunError> {
     let metrics = Arc::new(Metrics::new());
     let logs = install_logs(config.log, &metrics).map_err(|source| RunError::Io {
-        what: "starting the log",
+        what: "set up logging",
         source,
     })?;
     process::harden();
@@ -213,13 +214,13 @@ async fn run(mut config: Config, paths: Vec<PathBuf>, dev: Option<Dev>) -> Resul
     let logs = Arc::new(logs);
     let result = run_logged(config, paths, dev, metrics, Arc::clone(&logs)).await;
     if let Err(error) = &result {
-        tracing::error!(%error, "the server ends");
+        tracing::error!(%error, "server is exiting with an error");
     }
     logs.flush();
     result
 }
 
-/// Lets the listeners take no more connections together than the process may have.
+/// Lowers the listeners' connection limits if together they exceed the process's open file limit.
 fn bound_connections(config: &mut Config) {
     let allowed = process::connections_allowed(limits::FILES_KEPT);
     let limits = config
@@ -236,7 +237,8 @@ fn bound_connections(config: &mut Config) {
     tracing::warn!(
         wanted = sum,
         allowed,
-        "the limit on open files is too small for max_connections: fewer are taken (LimitNOFILE, ulimit -n)"
+        "open file limit is too low for max_connections, so fewer connections will be \
+         accepted; raise LimitNOFILE or ulimit -n"
     );
     let each = (allowed / wanted.len().max(1)).max(1);
     for max in wanted {
@@ -258,7 +260,7 @@ async fn run_logged(
     let rates = Arc::new(RateLimiter::default());
     let credentials = Arc::new(Credentials::default());
     let ended = Arc::clone(&credentials);
-    // The peer port is served before there is a pipeline to forward to.
+    // The peer port starts before the pipeline that forwarded requests go to.
     let slot: Arc<OnceLock<Arc<Pipeline>>> = Arc::default();
     let receiver = Receiver(Arc::clone(&slot)).service();
     let provider = config.seal.as_ref().map(provider_of);
@@ -330,9 +332,9 @@ async fn run_logged(
         saves: Saves::default(),
     });
 
-    // From here on a signal ends the server in order.
+    // From here on, a signal triggers a graceful shutdown.
     let signals = Signals::listen().map_err(|source| RunError::Io {
-        what: "listening for signals",
+        what: "install signal handlers",
         source,
     })?;
     let stop = CancellationToken::new();
@@ -350,7 +352,7 @@ async fn run_logged(
             };
             let state = state.clone();
             move |end| {
-                // What quorums began here ends when this node is active no more.
+                // Rekey and generate-root attempts are discarded when this node stops being active.
                 let (attempts, ended) = (attempts.clone(), end.clone());
                 tokio::spawn(async move {
                     ended.cancelled().await;
@@ -370,11 +372,11 @@ async fn run_logged(
     let (watched, of) = (Arc::clone(&keys), node.clone());
     let stopped = stop.clone();
     tasks.spawn(async move {
-        // The store goes on without the keys, as that of any sealed node.
+        // When the keys are lost, the store keeps running as on any sealed node.
         let follow = async {
             loop {
                 watched.lost().await;
-                // It may have been opened with other keys since.
+                // The node may have been unsealed with other keys in the meantime.
                 if watched.is_sealed() {
                     of.set_unsealed(false).await;
                 }
@@ -397,7 +399,7 @@ async fn run_logged(
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         node = config.storage.node_id.as_str(),
-        "the server is up"
+        "server started"
     );
     if let Some(dev) = dev {
         dev::set_up(&sealer, &pipeline, &config, dev).await?;
@@ -412,8 +414,8 @@ async fn run_logged(
         audit,
     };
     let result = until_stopped(signals, &node, &mut reload).await;
-    tracing::info!("the server stops");
-    // Leadership first, while peers and clients are still served; then calls drain.
+    tracing::info!("server is shutting down");
+    // Transfer leadership first, while peers and clients are still served. Then drain requests.
     let _ = timeout(HAND_OVER_WAIT, node.hand_over(None)).await;
     services.streams.close();
     let listeners = reload.listeners.into_iter().map(ServedListener::let_go);
@@ -428,7 +430,7 @@ async fn run_logged(
     result
 }
 
-/// Opens the listeners and serves them until `stop`.
+/// Binds the listeners and serves them until `stop` is cancelled.
 async fn listen(
     config: &Config,
     services: &Arc<Services>,
@@ -463,13 +465,13 @@ async fn listen(
     let (state, watched) = watch::channel(HealthState::default());
     let health = HealthService::new(watched, Arc::new(Probe(node.clone())), stop.clone());
     let health = health.map_err(|source| RunError::Io {
-        what: "starting the disk probe",
+        what: "start the disk probe",
         source,
     })?;
     let mut listeners = Vec::new();
     for listener in &config.listeners {
         let bound = ClientListener::bind(&listener.edge).await?;
-        tracing::info!(address = %bound.address(), "clients are served here");
+        tracing::info!(address = %bound.address(), "listening for client requests");
         let others = grpc::reflection().map_err(|error| build(&error))?;
         let others = others.add_service(health.clone().into_server());
         let router = ApiRouter::new(
@@ -480,12 +482,12 @@ async fn listen(
         let address = listener.edge.address.clone();
         let served = ServedListener::start(address, bound, router, edge.clone(), stop.clone());
         listeners.push(served.map_err(|source| RunError::Io {
-            what: "serving clients",
+            what: "start the client listener",
             source,
         })?);
         if let Some(address) = listener.edge.health_address {
             let bound = HealthListener::bind(address).await?;
-            tracing::info!(address = %bound.address(), "health is served here, in plain text");
+            tracing::info!(address = %bound.address(), "listening for health checks without TLS");
             let health = BoxedService::new(Routes::new(health.clone().into_server()));
             let serving = serve_health(bound, health, edge.clone(), stop.clone());
             tasks.spawn(async move {
@@ -497,7 +499,7 @@ async fn listen(
         let bound = MetricsListener::bind(address)
             .await
             .map_err(|source| RunError::Io {
-                what: "listening for metrics",
+                what: "bind the metrics listener",
                 source,
             })?;
         tasks.spawn(serve_metrics(bound, Arc::clone(metrics), stop.clone()));

@@ -1,5 +1,4 @@
-//! An OpenPGP public key that something can be encrypted to: which part of it is meant for that and
-//! valid now.
+//! Parses an OpenPGP public key, selects its currently valid encryption key, and encrypts to it.
 
 use pgp::{
     composed::{Deserializable, MessageBuilder, SignedPublicKey, SignedPublicSubKey},
@@ -12,24 +11,25 @@ use zeroize::Zeroizing;
 
 use crate::{PGP_KEY_BYTES_MAX, PGP_SIGNATURES_MAX, PgpError};
 
-/// A public key that something can be encrypted to.
+/// An OpenPGP public key that is valid for encryption.
 pub struct PgpKey {
     to: Recipient,
-    /// Of the whole key, in hex.
+    /// The primary key's fingerprint, in hex.
     fingerprint: String,
 }
 
-/// The part of a key that is meant for encryption.
+/// The primary key or subkey that messages are encrypted to.
 enum Recipient {
     Primary(PublicKey),
     Subkey(PublicSubkey),
 }
 
 impl PgpKey {
-    /// Reads a key and finds its newest part that is meant for encryption and valid `now`, in seconds since 1970.
+    /// Parses a key and selects its newest encryption subkey that is valid at `now` (Unix seconds),
+    /// or else the primary key.
     ///
     /// # Errors
-    /// There is none, or it isn't a key at all.
+    /// The input is not a valid public key, or contains no valid encryption key.
     pub fn parse(bytes: &[u8], now: u64) -> Result<Self, PgpError> {
         if bytes.len() > PGP_KEY_BYTES_MAX {
             return Err(PgpError::TooLong);
@@ -55,20 +55,20 @@ impl PgpKey {
         };
         let fingerprint = hex::encode(key.fingerprint().as_bytes());
         let key = Self { to, fingerprint };
-        // Told now, and not once shares were given.
+        // Try encrypting now, so that an unusable key is reported before any shares are submitted.
         key.encrypt(b"a trial")?;
         Ok(key)
     }
 
-    /// Its fingerprint, in hex.
+    /// Returns the key's fingerprint, in hex.
     pub fn fingerprint(&self) -> &str {
         &self.fingerprint
     }
 
-    /// An OpenPGP message that says this.
+    /// Encrypts the plaintext into an OpenPGP message.
     ///
     /// # Errors
-    /// The key refuses it.
+    /// Encryption fails.
     pub fn encrypt(&self, plain: &[u8]) -> Result<Vec<u8>, PgpError> {
         match &self.to {
             Recipient::Primary(key) => encrypt_to(key, plain),
@@ -78,7 +78,7 @@ impl PgpKey {
 }
 
 fn encrypt_to(key: &impl EncryptionKey, plain: &[u8]) -> Result<Vec<u8>, PgpError> {
-    // Wiped when the message is made.
+    // This copy is zeroized once the message has been built.
     let plain = bytes::Bytes::from_owner(Zeroizing::new(plain.to_vec()));
     let mut message =
         MessageBuilder::from_bytes("", plain).seipd_v1(OsRng, SymmetricKeyAlgorithm::AES256);
@@ -97,7 +97,7 @@ fn signatures(key: &SignedPublicKey) -> usize {
     direct + users.chain(attributes).chain(subkeys).sum::<usize>()
 }
 
-/// The newest signature by which the key vouches for itself. `None`: there is none, or it is revoked.
+/// Returns the newest unexpired self-signature, or `None` if there is none or the key is revoked.
 fn own_signature(key: &SignedPublicKey, now: u64) -> Option<&Signature> {
     let (primary, details) = (&key.primary_key, &key.details);
     let mut revocations = details.revocation_signatures.iter();
@@ -131,7 +131,7 @@ fn made_at(signature: &Signature) -> Option<u32> {
     signature.created().map(|at| at.as_secs())
 }
 
-/// Whether the signature itself has expired.
+/// Returns whether the signature itself has expired.
 fn has_run_out(signature: &Signature, now: u64) -> bool {
     let life = signature
         .signature_expiration_time()
@@ -144,7 +144,7 @@ fn newest<'a>(signatures: impl Iterator<Item = &'a Signature>) -> Option<&'a Sig
     signatures.max_by_key(|signature| made_at(signature))
 }
 
-/// Whether what this signature is about has expired.
+/// Returns whether the key has expired according to this signature.
 fn is_over(signature: &Signature, of: &impl KeyDetails, now: u64) -> bool {
     let life = signature
         .key_expiration_time()

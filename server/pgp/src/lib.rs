@@ -1,5 +1,5 @@
-//! OpenPGP public keys, to which something can be encrypted. Nothing here decrypts or signs, and no private key ever
-//! comes here. A crate of its own: the types of OpenPGP take long to compile.
+//! Encryption to OpenPGP public keys. This crate never decrypts, signs or handles a private key. It
+//! is a separate crate because the OpenPGP types are slow to compile.
 
 #[cfg(feature = "openpgp")]
 mod key;
@@ -9,33 +9,34 @@ mod key;
 
 pub use key::PgpKey;
 
-/// Most bytes of an OpenPGP public key: enough for one of 16,384 bits with some signatures.
+/// Maximum size of an OpenPGP public key in bytes. Enough for a 16,384-bit key with a few
+/// signatures.
 pub const PGP_KEY_BYTES_MAX: usize = 32 * 1_024;
-/// Most signatures of one: each of its own is checked.
+/// Maximum number of signatures on a key. Each self-signature has to be verified.
 pub const PGP_SIGNATURES_MAX: usize = 32;
 
-/// Why a key can't be used.
+/// The reason a PGP key cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PgpError {
-    /// Too long.
-    #[error("a PGP key has at most {PGP_KEY_BYTES_MAX} bytes")]
+    /// The key exceeds [`PGP_KEY_BYTES_MAX`].
+    #[error("PGP key must be at most {PGP_KEY_BYTES_MAX} bytes")]
     TooLong,
-    /// More signatures than anybody needs.
-    #[error("a PGP key has at most {PGP_SIGNATURES_MAX} signatures here: export a minimal one")]
+    /// The key exceeds [`PGP_SIGNATURES_MAX`].
+    #[error("PGP key must have at most {PGP_SIGNATURES_MAX} signatures; export a minimal key")]
     TooManySignatures,
-    /// It can't be read.
-    #[error("not an OpenPGP public key, binary or armored")]
+    /// The key cannot be parsed.
+    #[error("not a valid binary or armored OpenPGP public key")]
     Malformed,
-    /// Its owner has revoked it, it has expired, or it doesn't vouch for itself.
-    #[error("the PGP key is revoked or expired, or has no valid signature of its own")]
+    /// The key is revoked or expired, or has no valid self-signature.
+    #[error("PGP key is revoked or expired, or has no valid self-signature")]
     NotValid,
-    /// No part of it is valid and meant for encryption.
-    #[error("the PGP key has no valid part that is meant for encryption")]
+    /// Neither the primary key nor a subkey is valid for encryption.
+    #[error("PGP key has no valid encryption key or subkey")]
     NoEncryption,
-    /// Encrypting to it failed.
-    #[error("nothing can be encrypted to the PGP key")]
+    /// Encryption failed.
+    #[error("failed to encrypt to the PGP key")]
     Failed,
     /// This binary was built without OpenPGP.
-    #[error("this build of tenure has no OpenPGP: its cargo feature `pgp` is off")]
+    #[error("this build of tenure has no OpenPGP support: the cargo feature `pgp` is disabled")]
     NotBuiltIn,
 }

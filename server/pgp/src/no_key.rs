@@ -1,12 +1,12 @@
-//! Stands in for `key.rs` in a build without OpenPGP: there is no key, and whoever gives one is told so.
+//! Replaces `key.rs` in builds without OpenPGP support. Parsing any key returns an error.
 
 use crate::PgpError;
 
-/// A public key that something can be encrypted to. This build can't make one.
+/// An OpenPGP public key. It cannot be constructed in this build.
 pub enum PgpKey {}
 
 impl PgpKey {
-    /// Refuses every key.
+    /// Rejects every key.
     ///
     /// # Errors
     /// Always [`PgpError::NotBuiltIn`].
@@ -14,15 +14,15 @@ impl PgpKey {
         Err(PgpError::NotBuiltIn)
     }
 
-    /// Its fingerprint, in hex.
+    /// Returns the key's fingerprint, in hex.
     pub fn fingerprint(&self) -> &str {
         match *self {}
     }
 
-    /// An OpenPGP message that says this.
+    /// Encrypts the plaintext into an OpenPGP message.
     ///
     /// # Errors
-    /// None: there is no key to ask.
+    /// Never fails, because no key can exist.
     pub fn encrypt(&self, _: &[u8]) -> Result<Vec<u8>, PgpError> {
         match *self {}
     }

@@ -1,5 +1,6 @@
-//! What is known of a call while it is served: whose it is, where it leads, which rule decided, what it made. The
-//! pipeline notes it as it finds it out; what was found out last counts.
+//! Collects audit details while a request is served: the caller, the path and mount, the deciding
+//! rule, and what the request created. The pipeline records each as it learns it, and later values
+//! replace earlier ones.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -18,55 +19,55 @@ use tenure_core::{
 use super::incoming::Incoming;
 use crate::error::Error;
 
-/// A header that records show. It has no `Debug`: it may be a secret.
+/// A request header that is included in audit records. It has no `Debug`, because it may be secret.
 #[derive(Clone)]
 pub struct AuditedHeader {
-    /// Its name, in lower case.
+    /// The header name, in lower case.
     pub name: String,
-    /// Its value.
+    /// The header value.
     pub value: String,
-    /// Whether a hash stands for that.
+    /// Whether the value is recorded as an HMAC.
     pub hashed: bool,
 }
 
-/// The notes on one call.
+/// Collects the audit details of one request.
 #[derive(Default)]
 pub struct CallRecord {
     incoming: Option<Arc<Incoming>>,
     noted: Mutex<Noted>,
 }
 
-/// What is known of a call.
+/// The audit details collected so far.
 #[derive(Clone, Default)]
 pub struct Noted {
-    /// By which its values are hashed, also after the node was sealed by it.
+    /// The barrier used to hash values. It stays available even if this request seals the node.
     pub barrier: Option<Arc<Barrier>>,
-    /// Whose it is.
+    /// The authenticated caller.
     pub caller: Option<Caller>,
-    /// Where it leads.
+    /// The logical path.
     pub path: String,
-    /// What it does there.
+    /// The operation on that path.
     pub operation: Option<Operation>,
-    /// What answers there.
+    /// The mount that serves the path.
     pub mount: Option<MountRecord>,
-    /// The fields of that, once it is known that the call may show them.
+    /// The endpoint's audit field settings. Set only once it is known that the record may use them.
     pub fields: Option<AuditedFields>,
-    /// Whether it may be made.
+    /// Whether the request was authorized.
     pub allowed: Option<bool>,
-    /// The rule that said so.
+    /// The policy rule that decided.
     pub rule: Option<DecidingRule>,
-    /// Headers that records show.
+    /// The headers to include in records.
     pub headers: Vec<AuditedHeader>,
-    /// Whether its request is recorded.
+    /// Whether the request record has been written.
     pub is_begun: bool,
-    /// Whether another node answers it, and records that.
+    /// Whether the request was forwarded, so that another node records its response.
     pub is_elsewhere: bool,
-    /// What its transaction made.
+    /// What the request's transaction created.
     pub made: Made,
 }
 
 impl CallRecord {
-    /// That of a request that came in on a listener.
+    /// Creates the collector for a request that arrived on a client listener.
     pub fn of(incoming: Option<Arc<Incoming>>) -> Self {
         Self {
             incoming,
@@ -74,7 +75,7 @@ impl CallRecord {
         }
     }
 
-    /// That of a call that another node passes on, with what it showed there.
+    /// Creates the collector for a forwarded request, with the headers that the standby received.
     pub fn passed_on(headers: Vec<AuditedHeader>) -> Self {
         let record = Self::default();
         record.now().headers = headers;
@@ -85,29 +86,30 @@ impl CallRecord {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether its request is recorded.
+    /// Returns whether the request record has been written.
     pub fn is_begun(&self) -> bool {
         self.now().is_begun
     }
 
-    /// All that is known now.
+    /// Returns a copy of the details collected so far.
     pub fn noted(&self) -> Noted {
         self.now().clone()
     }
 
-    /// What came in, if it came in here.
+    /// Returns the incoming request, if it arrived on this node's listener.
     pub fn incoming(&self) -> Option<&Incoming> {
         self.incoming.as_deref()
     }
 
-    /// What is done, by the verb of the request that came in.
+    /// Returns the operation implied by the incoming request's method.
     pub fn operation(&self) -> Option<Operation> {
         self.incoming().map(|incoming| incoming.operation)
     }
 
-    /// Notes where a call leads, by the state that it is judged on. What was known of it is old.
+    /// Sets the path and resolves its mount in the state used for authorization. Resets the details
+    /// from any earlier attempt.
     pub fn leads_to(&self, path: String, judged_by: token::Context<'_>, barrier: &Arc<Barrier>) {
-        // The call doesn't rest on what its record shows.
+        // Use a separate view, so that reads for auditing do not enter the request's read set.
         let view = judged_by.view.again();
         let context = token::Context {
             view: &view,
@@ -128,7 +130,7 @@ impl CallRecord {
         };
     }
 
-    /// The headers that came in and that records show; none if they are known already.
+    /// Returns the incoming headers to audit, or none if they have been collected already.
     fn headers_in(&self, context: token::Context<'_>) -> Vec<AuditedHeader> {
         let sent = self.incoming().map(|incoming| &incoming.headers);
         match sent.filter(|_| self.now().headers.is_empty()) {
@@ -137,18 +139,18 @@ impl CallRecord {
         }
     }
 
-    /// Notes the headers alone, for a call that is judged by another node.
+    /// Collects only the headers, for a request that another node authorizes.
     pub fn shows_headers(&self, context: token::Context<'_>) {
         let headers = self.headers_in(context);
         self.now().headers.extend(headers);
     }
 
-    /// Notes whose call it is.
+    /// Sets the authenticated caller.
     pub fn set_caller(&self, caller: &Caller) {
         self.now().caller = Some(caller.clone());
     }
 
-    /// Notes what its policies say of a call, and by which rule.
+    /// Records the authorization result and the deciding rule.
     pub fn judged(
         &self,
         context: token::Context<'_>,
@@ -182,7 +184,7 @@ impl CallRecord {
         now.fields = operation.and_then(|operation| now.fields_for(operation));
     }
 
-    /// Notes that a call needs no token here.
+    /// Records that the request needs no token on this listener.
     pub fn set_unauthenticated(&self, operation: Operation) {
         let mut now = self.now();
         (now.allowed, now.operation, now.rule) = (Some(true), Some(operation), None);
@@ -190,14 +192,14 @@ impl CallRecord {
         now.fields = now.fields_for(operation);
     }
 
-    /// Notes that its request is recorded, and what its transaction is about to make.
+    /// Marks the request record as written, and stores what the transaction is about to create.
     pub fn begins(&self, made: Made) {
         let mut now = self.now();
         (now.is_begun, now.made) = (true, made);
         self.mark_recorded();
     }
 
-    /// Notes who gives its answer, and records that: another node, or this one.
+    /// Sets whether another node serves the request and records its response.
     pub fn set_forwarded(&self, elsewhere: bool) {
         self.now().is_elsewhere = elsewhere;
         if elsewhere {
@@ -205,7 +207,7 @@ impl CallRecord {
         }
     }
 
-    /// Notes that what came in is recorded, or will be.
+    /// Marks the incoming request as audited by the pipeline, so that it is not recorded twice.
     pub fn mark_recorded(&self) {
         if let Some(incoming) = &self.incoming {
             incoming.mark_recorded();
@@ -214,7 +216,8 @@ impl CallRecord {
 }
 
 impl Noted {
-    /// What is wrapped belongs to another path, whose fields nobody knows here.
+    /// Returns the endpoint's audit field settings. A wrapped response comes from another path,
+    /// whose fields are unknown here.
     fn fields_for(&self, operation: Operation) -> Option<AuditedFields> {
         if self.path.starts_with("sys/wrapping/") {
             return None;
@@ -224,7 +227,7 @@ impl Noted {
     }
 }
 
-/// Those of the headers that records show.
+/// Returns the received headers that are configured for auditing.
 fn audited_headers(sent: &HeaderMap, context: token::Context<'_>) -> Vec<AuditedHeader> {
     let shown = context
         .cache

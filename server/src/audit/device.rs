@@ -1,5 +1,5 @@
-//! One audit device: a thread that writes what it is given, in batches, and says of each record whether it is
-//! written. Nobody waits longer for it than its deadline, and nobody at all once it is known to hang.
+//! An audit device: a thread that writes queued records in batches and acknowledges each one.
+//! Callers wait at most `WRITE_TIMEOUT`, and not at all once the device is known to be hung.
 
 use std::{
     sync::{
@@ -20,15 +20,16 @@ use crate::{
 
 const WAIT: Duration = Duration::from_millis(AUDIT_WRITE_MS_MAX);
 
-/// A device in force. When it goes, its thread writes what it was given, and ends.
+/// An enabled audit device. When it is dropped, its thread writes the queued records and exits.
 pub struct Device {
-    /// What it is.
+    /// The device's configuration.
     pub config: AuditDevice,
     jobs: Sender<Job>,
     condition: Arc<Condition>,
 }
 
-/// Whether the call of a record was refused because no device had it in time: then none needs it any more.
+/// Set if a request was rejected because no device wrote its record in time. Devices then skip the
+/// record.
 pub(super) type Refused = Arc<AtomicBool>;
 
 struct Job {
@@ -37,25 +38,26 @@ struct Job {
     written: oneshot::Sender<bool>,
 }
 
-/// How a device is.
+/// A device's health, shared with its thread.
 #[derive(Default)]
 struct Condition {
     now: Mutex<Now>,
-    /// Bytes that it was given, and hasn't written.
+    /// The size of the queued records, in bytes.
     queued: AtomicUsize,
 }
 
 #[derive(Default)]
 struct Now {
-    /// Since when the system has been opening or writing.
+    /// When the current open or write started.
     busy_since: Option<Instant>,
-    /// Why it failed last, if it did.
+    /// The error from the last open or write, if it failed.
     error: Option<String>,
 }
 
 impl Device {
-    /// Starts a device. Its target is opened by its thread. The problem of the device that it replaces counts until
-    /// then: opening a file anew makes no node healthy.
+    /// Starts a device, whose thread opens the target. Until then the device reports `problem`,
+    /// inherited from the device that it replaces, so that a reload alone does not make the node
+    /// look healthy.
     pub(super) fn start(config: AuditDevice, problem: Option<String>) -> Self {
         let (jobs, given) = channel();
         let condition = Arc::new(Condition::default());
@@ -74,7 +76,8 @@ impl Device {
         }
     }
 
-    /// Writes whole lines; whether they are there. Who doesn't wait for that has them written, too.
+    /// Queues complete lines, and returns a future that reports whether they were written. They are
+    /// written even if the future is dropped.
     pub(super) fn write(
         &self,
         lines: Vec<u8>,
@@ -105,15 +108,15 @@ impl Device {
         self.jobs.send(job).ok().map(|()| done)
     }
 
-    /// Whether its target can be opened.
+    /// Returns whether the target can be opened.
     pub(super) async fn opens(&self) -> bool {
         self.write(Vec::new(), &Refused::default()).await
     }
 
-    /// What is wrong with it, if anything is.
+    /// Returns the device's current error, if any.
     pub(super) fn problem(&self) -> Option<String> {
         match self.condition.hangs() {
-            true => Some("it hangs".to_owned()),
+            true => Some("the device is not responding".to_owned()),
             false => self.condition.now().error.clone(),
         }
     }
@@ -129,7 +132,7 @@ impl Condition {
         since.is_some_and(|since| since.elapsed() >= WAIT)
     }
 
-    /// Notes how long the system takes for this, and how it ends.
+    /// Runs an I/O operation, recording its start time and result. Returns whether it succeeded.
     fn during(&self, work: impl FnOnce() -> std::io::Result<()>) -> bool {
         self.now().busy_since = Some(Instant::now());
         let error = work().err().map(|error| error.to_string());
@@ -149,7 +152,7 @@ fn run(mut sink: Sink, jobs: &Receiver<Job>, condition: &Condition) {
         };
         let mut next = match first {
             Ok(job) => Some(job),
-            // Nobody calls a node that says it can't serve: it finds out by itself that it can again.
+            // An unready node receives no requests, so the device must detect its own recovery.
             Err(RecvTimeoutError::Timeout) => {
                 works = condition.during(|| sink.write(&test_line()));
                 continue;

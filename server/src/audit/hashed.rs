@@ -1,5 +1,5 @@
-//! JSON text with hashes for its values. Names, lists and objects stay as they are, so that records can be searched,
-//! and every digit of a number counts.
+//! Replaces the values in JSON text with HMACs. Field names and structure are preserved, so that
+//! records can be searched. It works on the text, so numbers keep every digit.
 
 use tenure_backends::Shown;
 use tenure_core::barrier::AuditKey;
@@ -8,14 +8,15 @@ use crate::limits::{
     AUDIT_LEVELS_MAX, AUDIT_NAME_BYTES_MAX, AUDIT_VALUES_BYTES_MAX, AUDIT_VALUES_MAX,
 };
 
-/// An object with its values as `shown` says for each of its fields. Points in time are shown in answers, which the
-/// server wrote. Of what is large, only a part is shown value by value. `None`: the text is no JSON object.
+/// Returns the object with each field's values hashed as `treatment` specifies, or `None` if the
+/// text is not a JSON object. Timestamps in responses are left readable, because the server wrote
+/// them. Values beyond the size limits are hashed together.
 pub(super) fn hashed(
     text: &str,
     (key, is_answer): (&AuditKey, bool),
     shown: impl Fn(&str) -> Shown,
 ) -> Option<String> {
-    // All that follows relies on it.
+    // The scanner below assumes valid JSON.
     serde_json::from_str::<&serde_json::value::RawValue>(text).ok()?;
     let text = text.trim_start();
     text.starts_with('{').then(|| {
@@ -34,19 +35,19 @@ pub(super) fn hashed(
     })
 }
 
-/// A look at valid JSON from front to end.
+/// Hashes valid JSON in a single forward pass.
 struct Pass<'a> {
     text: &'a str,
     at: usize,
     out: String,
-    /// How many values are in it.
+    /// The number of values written to `out`.
     shown: usize,
     key: &'a AuditKey,
     is_answer: bool,
 }
 
 impl<'a> Pass<'a> {
-    /// Passes over white space, and gives the character behind it.
+    /// Skips whitespace and returns the next character without consuming it.
     fn peek(&mut self) -> Option<char> {
         let rest = self.text.get(self.at..)?;
         let found = rest.find(|next: char| !next.is_ascii_whitespace())?;
@@ -54,14 +55,14 @@ impl<'a> Pass<'a> {
         rest.get(found..)?.chars().next()
     }
 
-    /// Takes one character if it is this one.
+    /// Consumes the next character if it is `expected`.
     fn takes(&mut self, wanted: char) -> bool {
         let found = self.peek() == Some(wanted);
         self.at += usize::from(found);
         found
     }
 
-    /// Takes the text of a whole value.
+    /// Consumes one complete value and returns its text.
     fn raw(&mut self) -> &'a str {
         self.peek();
         let rest = self.text.get(self.at..).unwrap_or_default();
@@ -70,7 +71,7 @@ impl<'a> Pass<'a> {
         raw
     }
 
-    /// The items of an object or a list, which ends with this character.
+    /// Processes the items of an object or array that closes with `end`.
     fn items(&mut self, end: char, levels: usize, shown: &dyn Fn(Option<&str>) -> Shown) {
         let is_object = end == '}';
         self.at += 1;
@@ -102,7 +103,7 @@ impl<'a> Pass<'a> {
         self.out.push(end);
     }
 
-    /// Takes the items that are left with the end behind them, and shows a hash of them all.
+    /// Consumes the remaining items and the closing character, and writes one hash for all of them.
     fn others(&mut self, end: char) {
         let (start, mut count) = (self.at, 0);
         let mut behind = start;
@@ -153,18 +154,18 @@ impl<'a> Pass<'a> {
     }
 }
 
-/// Whether a string is a point in time, as the server writes it.
+/// Returns whether a string is a timestamp in the server's format.
 fn is_time(raw: &str) -> bool {
     let text = raw.trim_matches('"');
     text.ends_with('Z') && text.len() >= 20 && text.parse::<prost_types::Timestamp>().is_ok()
 }
 
-/// What a string says; anything else as it is written.
+/// Returns a JSON string's content, or any other value's text unchanged.
 fn unescaped(raw: &str) -> String {
     serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned())
 }
 
-/// Length of the value that the text begins with.
+/// Returns the length of the value at the start of the text.
 fn end_of_value(text: &[u8]) -> usize {
     let (mut levels, mut in_string, mut is_escaped) = (0_usize, false, false);
     for (at, byte) in text.iter().enumerate() {
@@ -259,7 +260,7 @@ mod tests {
         assert_eq!(keys.last().unwrap(), &others);
         let others = key.hash(r#""more":[[1],2],"one":"y""#);
         assert_eq!(found["and 2 others"], others);
-        // Many lists in a list, and long names.
+        // Many nested lists, and a long field name.
         let lists = json!({ "a": vec![vec![""; 1000]; 1000], "x".repeat(100_000): 1 });
         let found = hashed(&lists.to_string(), (&key, false), shown).unwrap();
         assert!(
@@ -292,7 +293,7 @@ mod tests {
         })
     }
 
-    /// Puts hashes in the place of texts, the slow way.
+    /// A simple reference implementation that replaces each string with its hash.
     fn expected(value: &Value, key: &AuditKey) -> Value {
         match value {
             Value::String(text) => key.hash(text).into(),

@@ -1,7 +1,9 @@
-//! What came in on a listener, and the records of requests that the pipeline doesn't see: what is refused before it
-//! gets there (a path that is none, a rate limit, a sealed node), and what initializes, unseals and joins a node that
-//! has no keys yet. These records hold path, address and result, and never a value. They are written as far as a
-//! device can: nothing is held up by them, so that a node can be unsealed whatever its devices do.
+//! Audits requests that the pipeline never sees: those rejected earlier (an invalid path, a rate
+//! limit, a sealed node), and those that initialize, unseal or join a node that has no keys yet.
+//!
+//! These records contain the path, address and result, but no values. They are best effort: a
+//! failed write never fails the request, so a node can be unsealed whatever the state of its
+//! devices.
 
 use std::sync::{
     Arc, OnceLock,
@@ -18,23 +20,26 @@ use super::{
     record::{Outcome, Record, Request, lines},
 };
 
-/// A request on its way to one of the APIs. It goes along in its extensions.
+/// The audit details of a request that arrived on a listener. It travels in the request's
+/// extensions.
 pub struct Incoming {
     id: String,
     remote: String,
     path: String,
-    /// Its headers, of which records may show some.
+    /// The request headers, some of which may be audited.
     pub(super) headers: HeaderMap,
-    /// What is done, by its verb.
+    /// The operation implied by the HTTP method.
     pub(super) operation: Operation,
-    /// The path of a change to a node that may have no keys: it is recorded here.
+    /// The logical path of an init, unseal or join request. Such requests are recorded here,
+    /// because the node may have no keys.
     changes_node: OnceLock<&'static str>,
-    /// Whether the pipeline records it.
+    /// Whether the pipeline records the request.
     recorded: AtomicBool,
 }
 
 impl Incoming {
-    /// Takes down what a record needs, and leaves it in the request. `path` is the logical one.
+    /// Captures a request's audit details and stores them in its extensions. `path` is the logical
+    /// path.
     pub fn of(request: &mut http::Request<Body>, path: String) -> Arc<Self> {
         let is_http = matches!(Protocol::of(request), Protocol::Http);
         let operation = match *request.method() {
@@ -58,12 +63,13 @@ impl Incoming {
         incoming
     }
 
-    /// Notes that the pipeline records it.
+    /// Marks the request as recorded by the pipeline.
     pub(super) fn mark_recorded(&self) {
         self.recorded.store(true, Ordering::Relaxed);
     }
 
-    /// Records that a node is about to be changed without the pipeline. `path` is what HTTP calls that.
+    /// Writes the request record for a node operation that bypasses the pipeline. `path` is its
+    /// logical path in the HTTP API.
     pub async fn begin(extensions: &Extensions, audit: &Audit, path: &'static str) {
         if let Some(incoming) = extensions.get::<Arc<Self>>() {
             let _ = incoming.changes_node.set(path);
@@ -71,7 +77,8 @@ impl Incoming {
         }
     }
 
-    /// Records what came of it, if nobody has.
+    /// Records the result of a rejected request or a node operation, unless the pipeline has
+    /// recorded it.
     pub async fn end(&self, audit: &Audit, code: Code) {
         let is_refused = code != Code::Ok;
         let changes_node = self.changes_node.get().is_some();
@@ -99,12 +106,12 @@ impl Incoming {
             ..Outcome::default()
         };
         let written = audit.write(&|device| lines(record, device, None, &request, &outcome));
-        // What went wrong, health tells.
+        // Device failures are reported as health problems.
         let _ = written.await;
     }
 }
 
-/// Address and port of the client.
+/// Returns the client's address and port.
 fn remote(extensions: &mut Extensions) -> String {
     let request = tonic::Request::from_parts(MetadataMap::new(), std::mem::take(extensions), ());
     let remote = request.remote_addr();
@@ -112,7 +119,8 @@ fn remote(extensions: &mut Extensions) -> String {
     remote.map_or_else(String::new, |address| address.to_string())
 }
 
-/// The code of an answer, as gRPC writes it in the headers of a refusal and HTTP beside its status.
+/// Returns a response's gRPC code, from its extensions (HTTP) or its `grpc-status` header (gRPC
+/// errors).
 pub fn code_of(response: &Response<Body>) -> Code {
     let known = response.extensions().get::<Code>().copied();
     let of_grpc = || {

@@ -1,5 +1,5 @@
-//! The fields of a call that came as a message of the contract, as JSON: what its client would have sent over HTTP
-//! stands there under the same names, as far as they have the same.
+//! Converts a protobuf request to JSON for audit records. Fields keep their proto names, which
+//! mostly match those in the HTTP API.
 
 use std::sync::LazyLock;
 
@@ -9,10 +9,12 @@ use serde_json::{Map, Value};
 
 use crate::pipeline::AnyCall;
 
-/// What is a part of the path of a request, or says how it is to be answered.
+/// Fields that are omitted, because they are part of the request's path or only control the
+/// response.
 const ELSEWHERE: [&str; 4] = ["path", "page_size", "page_token", "request_id"];
 
-/// The fields that are set. `None`: the call has none, or isn't of the contract.
+/// Returns the fields that are set, or `None` if there are none or the request is not a public API
+/// message.
 pub fn fields_of(call: &dyn AnyCall) -> Option<String> {
     static POOL: LazyLock<Option<DescriptorPool>> =
         LazyLock::new(|| DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).ok());
@@ -62,7 +64,7 @@ fn json(kind: &Kind, value: &Wire) -> Value {
             Value::from(entries.collect::<Map<_, _>>())
         }
         Wire::Message(inner) => match inner.descriptor().full_name() {
-            // As over HTTP.
+            // Durations are in seconds, as in the HTTP API.
             "google.protobuf.Duration" => {
                 let seconds = inner.get_field_by_name("seconds");
                 seconds.and_then(|seconds| seconds.as_i64()).into()

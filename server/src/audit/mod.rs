@@ -1,6 +1,8 @@
-//! The audit of a node: the devices in force, and records that are written to each of them. One that is written is
-//! enough; where none is, the call is refused. What a record holds, `record/` says; when one is written, the
-//! pipeline (`pipeline/audit.rs`) and, for what doesn't get there, `incoming.rs`.
+//! A node's audit devices. Each record is written to every device. A request proceeds once one
+//! device has its record, and is rejected if none does.
+//!
+//! `record/` defines the record format. `pipeline/audit.rs` decides when records are written, and
+//! `incoming.rs` records requests that never reach the pipeline.
 
 mod call;
 mod device;
@@ -31,32 +33,32 @@ use crate::{
     problems::Problems,
 };
 
-/// Some device doesn't write, and another one does.
+/// Health problem: an audit device is failing, but another one works.
 const DEVICE_FAILS: &str = "audit_device";
-/// No device writes: calls are refused.
+/// Health problem: no audit device works, so requests are rejected.
 pub const BLOCKED: &str = "audit_blocked";
 
-/// The audit of one node. Without a device nothing is recorded, and nothing is spent on it.
+/// A node's set of audit devices. With no devices, auditing does no work.
 #[derive(Default)]
 pub struct Audit {
     in_force: ArcSwap<InForce>,
-    /// Held by who changes the devices.
+    /// Serializes changes to the set of devices.
     changes: Mutex<()>,
 }
 
 #[derive(Default)]
 struct InForce {
-    /// What the configuration says.
+    /// The audit configuration.
     config: AuditConfig,
-    /// Its devices, and behind them those that the API has made.
+    /// The configured devices, followed by those created through the API.
     devices: Vec<Arc<Device>>,
-    /// What is wrong with targets that were to take the place of others, which are written on.
+    /// Errors from new targets that failed to open. Their old targets are still in use.
     not_replaced: Vec<String>,
 }
 
 impl Audit {
-    /// Puts these devices in force, opened anew. Those that the API has made stay, opened anew, too. One that works
-    /// is written on if what is to take its place can't be opened.
+    /// Applies the configuration and reopens every device, including those created through the API.
+    /// A working device is kept if its replacement cannot be opened.
     pub async fn configure(&self, config: AuditConfig) {
         let _one = self.changes.lock().await;
         let old = self.in_force.load_full();
@@ -72,22 +74,23 @@ impl Audit {
         }));
     }
 
-    /// Opens all targets anew: what is written from now on goes to the file that has the name now.
+    /// Reopens all targets, so that new records go to whichever file now has the configured name.
     pub async fn reopen(&self) {
         let config = self.in_force.load().config.clone();
         self.configure(config).await;
     }
 
-    /// Whether anything is recorded.
+    /// Returns whether any device is enabled.
     pub fn is_on(&self) -> bool {
         !self.in_force.load().devices.is_empty()
     }
 
-    /// Writes records to each device, as `make` has them for it, and waits until one device has them. The others
-    /// are given them, too; so are all, if nobody waits.
+    /// Queues the records that `encode` produces for each device, and returns a future that waits
+    /// until one device has written them. All devices receive the records even if the future is
+    /// dropped.
     ///
     /// # Errors
-    /// No device has them.
+    /// No device wrote the records.
     pub fn write(
         &self,
         make: &dyn Fn(&AuditDevice) -> Vec<u8>,
@@ -114,7 +117,7 @@ impl Audit {
         }
     }
 
-    /// The devices, by their names.
+    /// Returns the devices, sorted by path.
     pub fn list(&self) -> Vec<AuditDevice> {
         let now = self.in_force.load();
         let mut all: Vec<_> = now
@@ -126,10 +129,11 @@ impl Audit {
         all
     }
 
-    /// Whether the API may make devices, and whether their lines may have a prefix.
+    /// Checks that devices can be created through the API, and returns whether they may have a line
+    /// prefix.
     ///
     /// # Errors
-    /// It may not.
+    /// The configuration does not allow creating devices through the API.
     pub fn may_be_made(&self) -> Result<bool, Error> {
         let config = &self.in_force.load().config;
         match config.api_creation {
@@ -141,10 +145,10 @@ impl Audit {
         }
     }
 
-    /// Makes a device, on this node and until it ends.
+    /// Enables a device on this node only, until the process exits.
     ///
     /// # Errors
-    /// Its name is taken, or it can't be written to.
+    /// The path is in use, or the test record cannot be written.
     pub async fn enable(&self, config: AuditDevice) -> Result<(), Error> {
         let taken = || Error::invalid_argument("path already in use");
         let is_taken = |now: &InForce| now.find(&config.path).is_some();
@@ -167,14 +171,14 @@ impl Audit {
             devices: [&now.devices[..], &[Arc::new(device)]].concat(),
             not_replaced: now.not_replaced.clone(),
         }));
-        tracing::warn!(device = config.path, "an audit device was made by the API");
+        tracing::warn!(device = config.path, "audit device enabled through the API");
         Ok(())
     }
 
-    /// Ends a device that the API has made. That there is none is no error.
+    /// Disables a device that was created through the API. Succeeds if the device does not exist.
     ///
     /// # Errors
-    /// It is one of the configuration.
+    /// The device is defined in the configuration.
     pub async fn disable(&self, path: &str) -> Result<(), Error> {
         let _one = self.changes.lock().await;
         let now = self.in_force.load_full();
@@ -185,7 +189,7 @@ impl Audit {
         let mut devices = now.devices.clone();
         devices.retain(|device| device.config.path != path);
         if devices.len() < now.devices.len() {
-            tracing::warn!(device = path, "an audit device was ended by the API");
+            tracing::warn!(device = path, "audit device disabled through the API");
             self.in_force.store(Arc::new(InForce {
                 config: now.config.clone(),
                 devices,
@@ -195,10 +199,10 @@ impl Audit {
         Ok(())
     }
 
-    /// What stands for a value in the records of a device.
+    /// Returns the HMAC that represents a value in a device's records.
     ///
     /// # Errors
-    /// There is no such device here.
+    /// This node has no such device.
     pub fn hash(&self, barrier: &Barrier, path: &str, value: &str) -> Result<String, Error> {
         match self.in_force.load().find(path) {
             Some(_) => Ok(barrier.audit_key(path).hash(value)),
@@ -206,7 +210,7 @@ impl Audit {
         }
     }
 
-    /// Tells what is wrong with the devices. False: no call can be recorded.
+    /// Updates the audit health problems. Returns false if every device is failing.
     pub fn look(&self, problems: &Problems) -> bool {
         let now = self.in_force.load();
         let failing = now.devices.iter().filter_map(|device| {
@@ -226,14 +230,14 @@ impl Audit {
                 problems.clear(BLOCKED);
                 problems.set(
                     DEVICE_FAILS,
-                    format!("calls are recorded, but not on all devices as configured: {told}"),
+                    format!("requests are being audited, but not on all configured devices: {told}"),
                 );
             }
             (false, true) => {
                 problems.clear(DEVICE_FAILS);
                 problems.set(
                     BLOCKED,
-                    format!("no audit device can be written to, so calls are refused here: {told}"),
+                    format!("all audit devices are failing, so this node rejects requests: {told}"),
                 );
             }
         }
@@ -248,7 +252,7 @@ impl InForce {
             .find(|device| device.config.path == path)
     }
 
-    /// Those that the API has made.
+    /// Returns the devices that were created through the API.
     fn made(&self) -> impl Iterator<Item = &AuditDevice> {
         let all = self.devices.iter().map(|device| &device.config);
         all.filter(|device| {
@@ -259,7 +263,8 @@ impl InForce {
         })
     }
 
-    /// What is written to instead of the device of this name, and what was wrong if that is the old one.
+    /// Opens a replacement for the device with the same path. If that fails and the old device
+    /// works, returns the old device and the error.
     async fn replaced_by(&self, new: AuditDevice) -> (Arc<Device>, Option<String>) {
         let old = self.find(&new.path);
         let problem = old.and_then(|old| old.problem());
@@ -268,8 +273,8 @@ impl InForce {
         match old.filter(|_| works) {
             Some(old) if !device.opens().await => {
                 let (path, problem) = (&device.config.path, device.problem().unwrap_or_default());
-                tracing::error!(device = path, problem, "the old target is written on");
-                let told = format!("{path}/: its new target can't be opened: {problem}");
+                tracing::error!(device = path, problem, "failed to open the new audit target; keeping the old one");
+                let told = format!("{path}/: failed to open the new target: {problem}");
                 (Arc::clone(old), Some(told))
             }
             _ => (device, None),
@@ -278,9 +283,9 @@ impl InForce {
 }
 
 impl Error {
-    /// The call can't be recorded: it isn't carried out, or its answer isn't given.
+    /// No device recorded the request, so it is not executed or its response is withheld.
     pub fn not_audited() -> Self {
-        let message = "no audit device can be written to; nothing was done";
+        let message = "failed to write to any audit device; nothing was applied";
         Self::new(Code::Unavailable, "NOT_AUDITED", message)
     }
 }

@@ -1,5 +1,6 @@
-//! Where an audit device writes: a file for the server's user alone, or standard output. What it writes is there
-//! as a whole or not at all, as far as the system allows. It blocks: never call it from the runtime.
+//! The output of an audit device: a file that only the server's user can access, or standard
+//! output. Writes are all or nothing, as far as the operating system allows. All calls block, so
+//! never make them on the async runtime.
 
 use std::{
     fs::{File, OpenOptions, Permissions},
@@ -11,21 +12,22 @@ use std::{
     path::PathBuf,
 };
 
-/// Read and written by its owner, and never a program.
+/// Owner read and write only.
 const MODE: u32 = 0o600;
 
-/// The target of a device, opened when it is needed.
+/// A device's target, opened on demand.
 pub(super) struct Sink {
-    /// `None`: standard output.
+    /// The file's path, or `None` for standard output.
     path: Option<PathBuf>,
     open: Option<Open>,
 }
 
 struct Open {
     file: File,
-    /// Whether it is a file of ours, and no pipe or terminal.
+    /// Whether the target is a configured regular file, rather than a pipe, a terminal or standard
+    /// output.
     is_file: bool,
-    /// Whether the last line may have been cut off.
+    /// Whether the last line may be incomplete.
     is_torn: bool,
 }
 
@@ -34,10 +36,10 @@ impl Sink {
         Self { path, open: None }
     }
 
-    /// Opens it, if it isn't open.
+    /// Opens the target, unless it is already open.
     ///
     /// # Errors
-    /// The system's word.
+    /// The target cannot be opened.
     pub(super) fn open(&mut self) -> io::Result<()> {
         self.opened().map(drop)
     }
@@ -50,14 +52,14 @@ impl Sink {
         open.ok_or_else(|| ErrorKind::NotFound.into())
     }
 
-    /// Writes whole lines.
+    /// Writes complete lines.
     ///
     /// # Errors
-    /// They aren't there, or not all of them. The next call opens the target anew.
+    /// Some or all of the lines were not written. The next call reopens the target.
     pub(super) fn write(&mut self, lines: &[u8]) -> io::Result<()> {
         let open = self.opened()?;
         let written = open.write(lines);
-        // What was torn must be known then, too.
+        // Keep a torn target open, so that the next write knows to end the partial line.
         if written.is_err() && !open.is_torn {
             self.open = None;
         }
@@ -106,7 +108,7 @@ impl Open {
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => error,
             };
-            // Half a record is none: a full disk leaves one.
+            // A full disk can leave a partial record. Try to remove it.
             let part = lines.len() - left.len();
             self.is_torn = part > 0 && !before.is_some_and(|length| self.cut(length, part));
             return Err(error);
@@ -114,7 +116,8 @@ impl Open {
         Ok(())
     }
 
-    /// Cuts off the part of a record behind this length, unless somebody else has written since.
+    /// Truncates a partial record by restoring the previous length, unless another process has
+    /// written since.
     fn cut(&self, length: u64, part: usize) -> bool {
         let is_last = |found: std::fs::Metadata| found.len() == length + part as u64;
         self.file.metadata().is_ok_and(is_last) && self.file.set_len(length).is_ok()
@@ -139,7 +142,7 @@ mod tests {
         assert_eq!(fs::read_to_string(&path).unwrap(), "before\na\nb\n");
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o7777, MODE);
-        // A folder is never made.
+        // Missing directories are not created.
         let nowhere = folder.path().join("none/audit.log");
         assert!(Sink::new(Some(nowhere)).open().is_err());
     }

@@ -1,6 +1,6 @@
-//! A snapshot in the form that Vault's clients take for one: a gzipped tar whose last member is
-//! `SHA256SUMS.sealed`. Its members are the frames of the file, one after the other, so that what
-//! they hold together is the file itself. Its content is judged by whoever reads the file.
+//! Packs a snapshot in the format that Vault's clients expect: a gzipped tar archive whose last
+//! member is `SHA256SUMS.sealed`. Each member is one frame, so concatenating them yields the
+//! snapshot file. The snapshot decoder, not this module, validates the content.
 
 use std::{
     io::{self, Write},
@@ -16,17 +16,17 @@ use tonic::Status;
 use super::Frames;
 use crate::{error::Error, limits::SNAPSHOT_UNPACKED_BYTES};
 
-/// The last member. Clients believe that a snapshot is whole when it is there and not empty; it holds
-/// the last frame, without which a file isn't whole, and in it the SHA-256 of all before.
+/// The name of the last member. Clients consider a snapshot complete if it exists and is not empty.
+/// It holds the final frame, which contains the SHA-256 of everything before it.
 const LAST: &str = "SHA256SUMS.sealed";
-/// The other members lie in this folder.
+/// The directory of all other members.
 const FOLDER: &str = "state/";
-/// All of a tar comes in blocks.
+/// The tar block size.
 const BLOCK: usize = 512;
-/// The largest window that a gzip can have, in bits.
+/// The largest gzip window size, in bits.
 const WINDOW_BITS: u8 = 15;
 
-/// Where the fields of a tar's header lie that are read or written here.
+/// Offsets and lengths of the tar header fields that are used here.
 const NAME: (usize, usize) = (0, 100);
 const MODE: (usize, usize) = (100, 8);
 const OWNER: (usize, usize) = (108, 8);
@@ -37,9 +37,10 @@ const CHECKSUM: (usize, usize) = (148, 8);
 const KIND: usize = 156;
 const MAGIC: (usize, usize) = (257, 8);
 
-/// Packs the frames of a snapshot, as they come. One that breaks off has no last member.
+/// Packs a stream of snapshot frames into an archive. An interrupted stream produces no last
+/// member.
 pub fn pack(frames: Frames) -> Frames {
-    // Which frame is the last one is known when there is none behind it.
+    // Hold back one frame, because the last frame is only known when the stream ends.
     let state = Some((frames, None::<Bytes>, Packer::default()));
     let packed = stream::unfold(state, |state| async move {
         let (mut frames, mut held, mut packer) = state?;
@@ -62,7 +63,7 @@ pub fn pack(frames: Frames) -> Frames {
 }
 
 fn failed(_: io::Error) -> Status {
-    Error::internal("the snapshot can't be packed").into()
+    Error::internal("failed to write the snapshot archive").into()
 }
 
 struct Packer {
@@ -75,7 +76,7 @@ impl Default for Packer {
     fn default() -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         Self {
-            // Ciphertext doesn't get smaller.
+            // Ciphertext does not compress.
             gzip: GzEncoder::new(Vec::new(), Compression::none()),
             members: 0,
             seconds: now.map_or(0, |since| since.as_secs()),
@@ -91,7 +92,7 @@ impl Packer {
         Ok(std::mem::take(self.gzip.get_mut()).into())
     }
 
-    /// The last frame, and what ends a tar.
+    /// Writes the last frame and the tar trailer.
     fn end(mut self, last: Option<&[u8]>) -> io::Result<Bytes> {
         let last = last.ok_or(io::ErrorKind::UnexpectedEof)?;
         self.member(LAST, last)?;
@@ -108,7 +109,7 @@ impl Packer {
     }
 }
 
-/// The header of a file for its owner alone, as POSIX has it (ustar).
+/// Returns a POSIX ustar header for a file with mode 0600.
 fn header(name: &str, size: usize, seconds: u64) -> [u8; BLOCK] {
     let mut header = [0; BLOCK];
     let mut put = |(at, _): (usize, usize), text: &[u8]| {
@@ -127,7 +128,7 @@ fn header(name: &str, size: usize, seconds: u64) -> [u8; BLOCK] {
     header
 }
 
-/// The sum of a header's bytes, the field of the sum itself taken for spaces.
+/// Returns the sum of a header's bytes, counting the checksum field as spaces.
 fn checksum(header: &[u8; BLOCK]) -> u64 {
     let (at, length) = CHECKSUM;
     let own = at..at + length;
@@ -139,8 +140,8 @@ fn checksum(header: &[u8; BLOCK]) -> u64 {
     counted.sum()
 }
 
-/// Gives back the bytes of a snapshot, which comes as it is or packed. A little of it is in memory at a
-/// time, whatever it unpacks to.
+/// Extracts the snapshot file from either an archive or a raw snapshot. Memory use is bounded,
+/// whatever the decompressed size.
 #[derive(Default)]
 pub struct Unpacker {
     input: BytesMut,
@@ -149,10 +150,10 @@ pub struct Unpacker {
 
 #[derive(Default)]
 enum Form {
-    /// Too little has come to tell.
+    /// Too few bytes have arrived to detect the format.
     #[default]
     Unknown,
-    /// The file itself.
+    /// A snapshot file that is not in an archive.
     Bare,
     Packed(Box<Packed>),
 }
@@ -164,21 +165,21 @@ struct Packed {
 }
 
 impl Unpacker {
-    /// Adds the next bytes. Take out what they hold by [`Self::piece`] before adding more.
+    /// Adds input. Drain the output with [`Self::next_chunk`] before adding more.
     pub fn push(&mut self, bytes: &[u8]) {
         self.input.extend_from_slice(bytes);
     }
 
-    /// The next piece of the file itself.
+    /// Returns the next chunk of the snapshot file, or `None` if more input is needed.
     ///
     /// # Errors
-    /// This is no archive of a snapshot; an error is final.
+    /// The input is not a snapshot archive. The unpacker cannot be used after an error.
     pub fn piece(&mut self) -> Result<Option<Bytes>, FormatError> {
         loop {
             match &mut self.form {
                 Form::Unknown => match self.input[..] {
                     [] | [0x1f] => return Ok(None),
-                    // So begins a gzip.
+                    // The gzip magic number.
                     [0x1f, 0x8b, ..] => {
                         self.form = Form::Packed(Box::new(Packed {
                             gzip: Decompress::new_gzip(WINDOW_BITS),
@@ -192,7 +193,7 @@ impl Unpacker {
                 Form::Bare => return Ok(Some(self.input.split().freeze())),
                 Form::Packed(packed) if packed.ended && self.input.is_empty() => return Ok(None),
                 Form::Packed(packed) if packed.ended => {
-                    return Err(FormatError::Malformed("more comes after its end"));
+                    return Err(FormatError::Malformed("trailing data after the end of the archive"));
                 }
                 Form::Packed(packed) => match packed.step(&mut self.input)? {
                     None => return Ok(None),
@@ -203,10 +204,10 @@ impl Unpacker {
         }
     }
 
-    /// After the last byte. Whether the file itself is whole, its reader knows.
+    /// Checks that the archive is complete. The snapshot decoder checks the file inside it.
     ///
     /// # Errors
-    /// The archive broke off.
+    /// The archive is truncated.
     pub fn finish(self) -> Result<(), FormatError> {
         match self.form {
             Form::Bare => Ok(()),
@@ -217,7 +218,8 @@ impl Unpacker {
 }
 
 impl Packed {
-    /// What of the file a little of the input holds, which may be nothing. `None`: more is needed.
+    /// Decompresses some input and returns the snapshot bytes in it, possibly none. Returns `None`
+    /// if more input is needed.
     fn step(&mut self, input: &mut BytesMut) -> Result<Option<Vec<u8>>, FormatError> {
         let mut plain = Vec::with_capacity(SNAPSHOT_UNPACKED_BYTES);
         let before = self.gzip.total_in();
@@ -233,24 +235,24 @@ impl Packed {
     }
 }
 
-/// Reads a tar from pieces of any size.
+/// An incremental tar reader that accepts chunks of any size.
 #[derive(Default)]
 struct Tar {
-    /// What has come of a header.
+    /// The part of the next header received so far.
     header: Vec<u8>,
-    /// Bytes that are still to come of a member, and how many behind it are padding.
+    /// The bytes remaining in the current member. `padding` more bytes follow them.
     left: u64,
     padding: usize,
-    /// Whether the member belongs to the file.
+    /// Whether the current member is part of the snapshot file.
     is_wanted: bool,
     ended: bool,
 }
 
 impl Tar {
-    /// What of these bytes belongs to the file.
+    /// Consumes tar bytes and returns those that belong to the snapshot file.
     fn take(&mut self, mut bytes: &[u8]) -> Result<Vec<u8>, FormatError> {
         let mut data = Vec::new();
-        // Behind the end there is padding alone.
+        // Only padding follows the end marker.
         while !bytes.is_empty() && !self.ended {
             if self.left > 0 {
                 let left = usize::try_from(self.left).unwrap_or(usize::MAX);
@@ -288,12 +290,12 @@ impl Tar {
             return Err(FormatError::NotOne);
         }
         let size = number(header, SIZE).ok_or(FormatError::NotOne)?;
-        // Who packs it anew may have put folders and remarks in.
+        // A repacked archive may contain directories and extended headers, which are skipped.
         self.is_wanted = matches!(header[KIND], b'0' | 0);
         if self.is_wanted {
             let name = field(header, NAME);
             let name = name.strip_prefix(b"./").unwrap_or(name);
-            // Those of Vault and OpenBao begin with other members, and hold other data.
+            // Vault and OpenBao snapshots start with other members, and their data is incompatible.
             if !name.starts_with(FOLDER.as_bytes()) && name != LAST.as_bytes() {
                 return Err(FormatError::NotOne);
             }
@@ -305,13 +307,13 @@ impl Tar {
     }
 }
 
-/// A text in a header, which ends with the first zero.
+/// Returns a NUL-terminated header field.
 fn field(header: &[u8; BLOCK], (at, length): (usize, usize)) -> &[u8] {
     let field = &header[at..at + length];
     field.split(|byte| *byte == 0).next().unwrap_or_default()
 }
 
-/// A number in a header: octal digits, with spaces around them.
+/// Parses an octal header field, which may be padded with spaces.
 fn number(header: &[u8; BLOCK], place: (usize, usize)) -> Option<u64> {
     let text = std::str::from_utf8(field(header, place)).ok()?;
     u64::from_str_radix(text.trim(), 8).ok()

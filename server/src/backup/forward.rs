@@ -1,4 +1,4 @@
-//! Passing a restore on to the active node, piece by piece.
+//! Forwards a restore to the active node as a stream.
 
 use std::{
     pin::Pin,
@@ -34,10 +34,10 @@ use crate::{
     },
 };
 
-/// Passes a restore on to the leader, piece by piece.
+/// Streams a restore request and its snapshot to the leader.
 ///
 /// # Errors
-/// The leader's own error, or UNAVAILABLE with whether it may have been applied.
+/// The leader's error, or UNAVAILABLE with whether the restore may have been applied.
 pub async fn restore(
     node: &Node,
     options: v1::RestoreOptions,
@@ -50,7 +50,7 @@ pub async fn restore(
         options.encode_to_vec().into(),
         context,
     )?;
-    // What ends the stream here: the leader sees only that it ended.
+    // Holds the local error that ended the upload. The leader sees only the end of the stream.
     let broken: Arc<OnceLock<Status>> = Arc::default();
     let answered = send_file(channel, call, file, Arc::clone(&broken)).await;
     match answered {
@@ -65,7 +65,8 @@ pub async fn restore(
     }
 }
 
-/// Sends a call and the file behind it. Why the file ended early, if it did, is left in `broken`.
+/// Sends the request followed by the snapshot. If reading the snapshot fails, stores the error in
+/// `upload_error`.
 fn send_file(
     channel: PeerChannel,
     call: ForwardRequest,
@@ -92,7 +93,7 @@ fn send_file(
     Box::pin(async move { client.forward_restore(request).await })
 }
 
-/// A type of its own, or the compiler can't prove that the call is `Send`.
+/// A named type, because the compiler cannot otherwise prove that the call is `Send`.
 struct Parts(BoxStream<'static, ForwardRestoreRequest>);
 
 impl Stream for Parts {

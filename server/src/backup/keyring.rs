@@ -1,5 +1,6 @@
-//! What of a snapshot says whose keys it is under: the first tables, in clear. They are
-//! collected while the file passes; nothing of them is trusted before it was verified.
+//! Collects a snapshot's seal records, which determine the keys it is encrypted with. They are
+//! readable without the barrier, and are gathered as the file streams past. They must not be
+//! trusted until the file is verified.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +17,15 @@ use crate::{
     state::{Keys, Unsealed},
 };
 
-/// The rows of the seal in a snapshot.
+/// The seal records found in a snapshot.
 pub struct SealRows {
     wanted: [Bytes; 6],
     found: BTreeMap<Bytes, Stored>,
 }
 
 impl SealRows {
-    /// What nodes with these keys need to follow.
+    /// Creates a collector for the records that a node with these keys needs to decrypt the
+    /// snapshot's keyring.
     ///
     /// # Errors
     /// This node is sealed.
@@ -34,7 +36,7 @@ impl SealRows {
             key_of::<ShareDigestSets>(&()),
             key_of::<Keyrings>(&()),
             key_of::<RootKeys>(&()),
-            // Of a snapshot that was made after a rotation that this state doesn't have.
+            // Needed if the snapshot was taken after a rotation that the current state lacks.
             key_of::<RootKeysBefore>(&keys.barrier.term()),
             key_of::<StoredRootKeys>(&()),
         ];
@@ -42,7 +44,7 @@ impl SealRows {
         Ok(Self { wanted, found })
     }
 
-    /// Keeps what of a part belongs to the seal.
+    /// Stores the seal records in a decoded part.
     pub fn look(&mut self, part: &Part) {
         let Part::Records(records) = part else {
             return;
@@ -57,16 +59,17 @@ impl SealRows {
         }
     }
 
-    /// The keys with which nodes that have these go on unsealed with the snapshot, if they can.
+    /// Returns the keys with which a node that holds `keys` would stay unsealed after the restore,
+    /// or `None` if it would seal.
     ///
     /// # Errors
-    /// It holds no keyring: nobody could ever open it.
+    /// The snapshot has no keyring, so it could never be unsealed.
     pub fn opened_with(&self, keys: &Keys) -> Result<Option<Unsealed>, Error> {
         let whole = read_plain::<SealConfigs>(self, &())?.is_some()
             && read_plain::<Keyrings>(self, &())?.is_some();
         if !whole {
-            let message = "the snapshot holds no keyring: it was made of a cluster that was not \
-                           initialized";
+            let message = "the snapshot has no keyring: it was taken from a cluster that was not \
+                 initialized";
             return Err(Error::new(Code::InvalidArgument, "NO_KEYRING", message));
         }
         Ok(keys.followed(self))

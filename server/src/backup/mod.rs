@@ -1,6 +1,6 @@
-//! Backups: a snapshot streamed out of any unsealed node, and restored by the active one. Who
-//! may is decided in the pipeline like every call; what passes through here is ciphertext. A
-//! restore changes nothing until its last entry.
+//! Saves and restores snapshots. Any unsealed node can stream a snapshot, and the active node
+//! restores one. The pipeline authorizes both, like any other request, and the data here is
+//! ciphertext. A restore changes nothing until its final log entry.
 
 mod archive;
 mod forward;

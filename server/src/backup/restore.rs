@@ -1,7 +1,7 @@
-//! Restoring: the active node checks the file as it comes, stages it on all nodes, verifies
-//! what they have, and swaps it in. A standby passes the stream on. A caller that goes away, a
-//! file that isn't whole, a leader that is lost: before the last entry none of them changes
-//! anything.
+//! Restores a snapshot. The active node validates the file as it arrives, stages it on all nodes,
+//! verifies the staged copy and swaps it in. A standby forwards the stream. Nothing changes before
+//! the final log entry, even if the caller disconnects, the file is truncated or leadership is
+//! lost.
 
 use std::{pin::Pin, time::Duration};
 
@@ -29,16 +29,16 @@ use crate::{
     state::transaction,
 };
 
-/// How often the rights of its caller may change just before a restore is swapped in.
+/// The maximum number of swap attempts, if the caller's permissions keep changing concurrently.
 const RIGHTS_TRIES: usize = 5;
 
-/// A file that comes in.
+/// An uploaded snapshot file, as a stream of chunks.
 pub type File = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
-/// Restores a snapshot, on the active node or through this standby.
+/// Restores a snapshot, forwarding it if this node is a standby.
 ///
 /// # Errors
-/// The refusal that the caller sees.
+/// The error to return to the caller.
 pub async fn restore(
     pipeline: &Pipeline,
     options: v1::RestoreOptions,
@@ -55,7 +55,7 @@ pub async fn restore(
             .metrics
             .forwarded(v1::RestoreOptions::METHOD);
         let restored = forward::restore(&pipeline.state.node, options, context, file).await;
-        // The active node records it.
+        // The active node audits the request, if it was reached.
         let found_nobody = restored.as_ref().is_err_and(found_nobody);
         context.audit.set_forwarded(!found_nobody);
         return restored;
@@ -63,10 +63,10 @@ pub async fn restore(
     restore_here(pipeline, options, context, file).await
 }
 
-/// Restores a snapshot on this node, which must be the active one.
+/// Restores a snapshot on this node, which must be the active node.
 ///
 /// # Errors
-/// The refusal that the caller sees.
+/// The error to return to the caller.
 pub async fn restore_here(
     pipeline: &Pipeline,
     options: v1::RestoreOptions,
@@ -99,7 +99,8 @@ async fn restore_unrecorded(
     let opened = rows.opened_with(&pipeline.state.keys)?;
     let sealer = &pipeline.instance.sealer;
     sealer.check_snapshot_seal_type(&rows)?;
-    // One from before a rekey can be followed, too: but it would bring the old shares back.
+    // A snapshot from before a rekey can be decrypted too, but would make the old shares valid
+    // again.
     let current = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
     let is_ours = (opened.as_ref()).is_some_and(|opened| opened.has_root_of(&current));
     if !is_ours && !options.force {
@@ -108,13 +109,13 @@ async fn restore_unrecorded(
     let wrapped_key = sealer.wrapped_key_for_snapshot(&rows).await?;
     let verified = restore.verify(|_| {}).await.map_err(Error::from)?;
     if verified.summary != summary {
-        return Err(Error::internal("what was staged is not what came").into());
+        return Err(Error::internal("the staged snapshot does not match the uploaded one").into());
     }
     let now = UnixMillis::new(pipeline.state.node.cluster_time_ms());
     let mut txn = Txn::default();
     txn.insert_plain::<ExpirationHolds>(&(), &now)
         .map_err(Error::from)?;
-    // A watch must not go on as if nothing happened, whatever it has seen until then.
+    // Invalidate existing watches, whatever revision they have reached.
     txn.insert_plain::<RestoreMarks>(&(), &())
         .map_err(Error::from)?;
     if let Some(wrapped_key) = &wrapped_key {
@@ -124,10 +125,10 @@ async fn restore_unrecorded(
     let end = Instant::now() + Duration::from_millis(RESTORE_SWAP_MS_MAX);
     let mut tries = 1;
     let revision = loop {
-        // It took a while: whose token or right has ended meanwhile, up to the swap itself, may not
-        // restore any more.
+        // The upload may have taken a long time. The caller must still be authorized at the moment
+        // of the swap.
         let rights = pipeline.still_allowed(&options, context).await?;
-        // It tells of no lease: the barrier seals nothing more.
+        // The transaction emits no events, so the barrier has nothing more to encrypt.
         let keys = pipeline.state.keys.get().ok_or_else(Error::sealed)?;
         let on_top = transaction(rights, txn.clone(), &keys.barrier).map_err(Error::from)?;
         match restore.swap_in(&verified, on_top, end).await {
@@ -153,7 +154,7 @@ async fn restore_unrecorded(
     })
 }
 
-/// Stages a file, and looks at it while it passes: what can't be one ends at once.
+/// Stages the file and decodes it on the way, so that invalid input fails early.
 async fn take(
     restore: &mut Restore,
     mut file: File,
@@ -189,12 +190,12 @@ fn refused(error: tenure_raft::backup::FormatError) -> Status {
 }
 
 fn stalled() -> Status {
-    let message = "the snapshot stands still: nothing was restored";
+    let message = "the snapshot upload stalled; nothing was restored";
     Error::new(Code::DeadlineExceeded, "DEADLINE_EXCEEDED", message).into()
 }
 
 fn keyring_mismatch() -> Error {
-    let message = "the snapshot was made under other unseal keys, which would count again; restoring \
-                   it by force seals the nodes whose keys don't open it";
+    let message = "the snapshot was taken with different unseal keys, which would become valid again; \
+         a forced restore seals the nodes whose keys cannot decrypt it";
     Error::new(Code::FailedPrecondition, "KEYRING_MISMATCH", message)
 }

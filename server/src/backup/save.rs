@@ -1,5 +1,5 @@
-//! Saving: authorized like a read, from a state that shows every acknowledged write, streamed
-//! while the node goes on. Memory stays small at any size.
+//! Saves a snapshot. The request is authorized like a read, and the snapshot includes every
+//! acknowledged write. It is streamed while the node keeps serving, in bounded memory.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -22,10 +22,10 @@ use crate::{
     pipeline::{Context, Pipeline},
 };
 
-/// The bytes of a file, a frame at a time.
+/// A snapshot file, as a stream of frames.
 pub type Frames = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
-/// Snapshots that a node streams at a time: each pins old versions of the state.
+/// Limits concurrent snapshot downloads, because each pins old versions of the state.
 #[derive(Clone, Debug)]
 pub struct Saves(Arc<Semaphore>);
 
@@ -36,16 +36,16 @@ impl Default for Saves {
 }
 
 impl Saves {
-    /// Streams a snapshot to a caller who may have it.
+    /// Authorizes the caller and streams a snapshot.
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     pub async fn save(&self, pipeline: &Pipeline, context: &Context) -> Result<Frames, Status> {
         let call = v1::SaveSnapshotRequest {};
         pipeline.serve(&call, context).await?;
         let frames = self.frames(pipeline, context).await;
         if let Err(refused) = &frames {
-            // It was recorded as allowed.
+            // The request was already audited as successful, so record the failure too.
             (pipeline.audit_end(&call, context, Err(refused.clone()))).await;
         }
         frames
@@ -54,7 +54,7 @@ impl Saves {
     async fn frames(&self, pipeline: &Pipeline, context: &Context) -> Result<Frames, Status> {
         let turn = Arc::clone(&self.0).try_acquire_owned();
         let turn = turn.map_err(|_| {
-            let message = format!("this node streams {SAVES_MAX} snapshots already");
+            let message = format!("this node is already streaming the maximum of {SAVES_MAX} snapshots");
             Status::from(Error::new(Code::ResourceExhausted, "OVERLOADED", message))
         })?;
         let read = pipeline
@@ -68,14 +68,14 @@ impl Saves {
             revision = view.revision(),
             remote = context.remote,
             request_id = context.trace_id,
-            "a snapshot is saved"
+            "saving a snapshot"
         );
         let end = Instant::now() + Duration::from_millis(SAVE_MS_MAX);
-        // The turn goes with the view: a receiver that looks away keeps neither.
+        // The permit is released together with the view, so a stalled receiver holds neither.
         let frames = backup::save(view, cluster_id, turn).map(|frame| frame.map_err(broken_off));
         let late = stream::once(async move {
             sleep_until(end).await;
-            let message = "saving the snapshot took too long";
+            let message = "timed out saving the snapshot";
             Err(Error::new(Code::DeadlineExceeded, "DEADLINE_EXCEEDED", message).into())
         });
         let state = (frames, Box::pin(late), false);
@@ -96,7 +96,7 @@ impl Saves {
 }
 
 fn broken_off(error: SaveError) -> Status {
-    tracing::warn!(%error, "saving a snapshot broke off");
-    let message = "the snapshot broke off: the state was replaced or can't be read";
+    tracing::warn!(%error, "snapshot save was interrupted");
+    let message = "snapshot save was interrupted: the state was replaced or could not be read";
     Error::new(Code::Aborted, "SNAPSHOT_BROKEN_OFF", message).into()
 }

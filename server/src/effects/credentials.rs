@@ -1,5 +1,5 @@
-//! Credentials in other systems: which system makes and ends one, and what is known of those that are away. `queue` works
-//! off what is to be ended.
+//! Creates and revokes credentials in external systems, and tracks which systems are unreachable.
+//! `queue` processes the revocation queue.
 
 mod queue;
 
@@ -38,49 +38,51 @@ use crate::{
     state::State,
 };
 
-/// How often it looks for what nobody uses any more.
+/// The interval at which idle connections and stale outages are dropped.
 const SWEEP_EVERY: Duration = Duration::from_secs(60);
-/// How long one commit is tried.
+/// The timeout for one commit.
 const COMMIT_WAIT: Duration = Duration::from_secs(10);
 
-/// What is shared by those who make credentials, who end them, and who wait for that.
+/// State shared by the tasks that create credentials, revoke them, or wait for their revocation.
 #[derive(Default)]
 pub struct Credentials {
-    /// The databases that they are in.
+    /// Connections to databases.
     pub databases: Databases,
-    /// Those that AWS has.
+    /// The AWS client.
     pub aws: Aws,
-    /// Something is to be ended.
+    /// Wakes the revocation worker.
     wake: Notify,
-    /// Something has ended, or was refused.
+    /// Signals that a revocation succeeded or failed.
     progress: watch::Sender<()>,
-    /// Systems that couldn't be reached the last time.
+    /// The connections whose last attempt failed to reach the external system.
     away: Mutex<Aways>,
 }
 
 type Aways = BTreeMap<ConnectionKey, Away>;
 
-/// A system that couldn't be reached.
+/// The backoff state of an unreachable external system.
 struct Away {
     at: Instant,
     problem: String,
-    /// Until then it isn't tried again.
+    /// The earliest time for the next attempt.
     until: Instant,
     wait: Duration,
 }
 
-/// What came of making a credential. It has no `Debug`: it may hold secrets.
+/// The result of creating a credential. It has no `Debug`, because it may hold secrets.
 pub enum MadeCredential {
-    /// It is there; what the other system has drawn for it, as the text of a JSON object.
+    /// The credential was created. Holds any secrets that the external system generated, as a JSON
+    /// object.
     Done(Option<Zeroizing<Vec<u8>>>),
-    /// The other system refuses.
+    /// The external system rejected the request.
     Refused(String),
-    /// The other system doesn't answer.
+    /// The external system did not respond.
     Unreachable(String),
 }
 
 impl Credentials {
-    /// Makes a credential, if it is in time when the other system is told. Says also whether there is one now.
+    /// Creates a credential, provided that `is_in_time` holds when the request is sent. Also
+    /// returns whether the credential now exists.
     pub async fn make(
         &self,
         (making, lease, cluster): (&Making, &NameChain, Option<ClusterId>),
@@ -104,7 +106,8 @@ impl Credentials {
         }
     }
 
-    /// Ends credentials of one connection, and says of each why it isn't gone, if it isn't. The last ones may be left out.
+    /// Revokes credentials of one connection. Returns one entry per credential: `None` if it was
+    /// revoked, or else the error. Trailing credentials that were not processed have no entry.
     async fn end(&self, ended: &[EndedCredential]) -> Result<Vec<Option<String>>, String> {
         let (mut servers, mut users, mut aws_users) = (Vec::new(), Vec::new(), Vec::new());
         for credential in ended {
@@ -122,17 +125,18 @@ impl Credentials {
         }
     }
 
-    /// Apply has written something that is to be ended. Called a moment before that can be read.
+    /// Wakes the revocation worker. Apply calls this just before a newly queued revocation becomes
+    /// readable.
     pub fn ended(&self) {
         self.wake.notify_one();
     }
 
-    /// Tells of all that becomes of credentials from now on.
+    /// Subscribes to revocation progress.
     pub fn progress(&self) -> watch::Receiver<()> {
         self.progress.subscribe()
     }
 
-    /// Somebody waits for the end of credentials there: it is tried now.
+    /// Retries these connections immediately, because a caller is waiting for their revocations.
     pub fn hurry(&self, connections: &[ConnectionKey]) {
         for connection in connections {
             self.databases.try_again(connection);
@@ -143,7 +147,7 @@ impl Credentials {
         self.wake.notify_one();
     }
 
-    /// Why one of these systems couldn't be reached since then, if that is so.
+    /// Returns the error if one of these connections was found unreachable at or after `since`.
     pub fn away_since(&self, connections: &[ConnectionKey], since: Instant) -> Option<String> {
         let away = self.away();
         let mut away = connections.iter().filter_map(|one| away.get(one));
@@ -151,7 +155,7 @@ impl Credentials {
         found.map(|away| away.problem.clone())
     }
 
-    /// A system wasn't reached: it is left alone for a while, and others have its place.
+    /// Records an outage. The connection backs off exponentially, which frees its slot for others.
     fn not_reached(&self, connection: ConnectionKey, problem: String) {
         let (mut away, at) = (self.away(), Instant::now());
         let most = Duration::from_millis(DATABASE_RETRY_MS_MAX);
@@ -170,10 +174,10 @@ impl Credentials {
         );
     }
 
-    /// Forgets what nobody uses any more.
+    /// Drops idle connections and stale outages.
     fn sweep(&self) {
         self.databases.sweep();
-        // Where there is something to end, it would have been tried again.
+        // A connection with pending revocations would have been retried by now.
         self.away()
             .retain(|_, away| away.until.elapsed() < SWEEP_EVERY);
     }
@@ -183,13 +187,13 @@ impl Credentials {
     }
 }
 
-/// What a rule makes of the state.
+/// A function that plans a transaction from the current state.
 pub type Rule<'a> = &'a (dyn Fn(Context<'_>, &mut dyn Random) -> Result<Txn, Error> + Sync);
 
-/// Commits what a rule of credentials makes of the state; `false`: there was nothing to write.
+/// Commits the transaction that `rule` plans. Returns `false` if it was empty.
 ///
 /// # Errors
-/// The state can't be read or written in time.
+/// The state cannot be read or written in time.
 pub async fn commit(state: &State, rule: Rule<'_>) -> Result<bool, Error> {
     let bounds = state.ttl.load_full();
     let committed = state.commit(Instant::now() + COMMIT_WAIT, |pinned, view, keys| {
@@ -201,10 +205,10 @@ pub async fn commit(state: &State, rule: Rule<'_>) -> Result<bool, Error> {
     committed.await
 }
 
-/// Writes what a call notes before it goes on.
+/// Commits the intent record that a backend needs before it continues.
 ///
 /// # Errors
-/// The state can't be written in time, or the mount is gone.
+/// The state cannot be written in time, or the mount no longer exists.
 pub async fn write_note(state: &State, note: &Note) -> Result<Answer, Error> {
     commit(state, &|context, random| Ok(note.plan(context, random)?)).await?;
     Ok(note.written())

@@ -1,4 +1,4 @@
-//! What talks to other systems, and nothing else does.
+//! Executes calls to external systems. Backends only describe these calls.
 
 pub mod aws;
 pub mod credentials;

@@ -1,6 +1,9 @@
-//! A restored state knows nothing of what was made since its snapshot: users in databases whose leases are gone with it.
-//! Each bears a mark, by which the active node finds and ends them, once somebody has said that the restored state is in
-//! force. The mark names this cluster: the one that a snapshot was taken of may live on, and its users with it.
+//! Drops database users that lost their leases in a restore, because they were created after the
+//! snapshot was taken.
+//!
+//! Each user carries a marker. Once an operator resumes expiration, the active node finds the
+//! marked users that have no lease and drops them. The marker names this cluster, because the
+//! cluster that the snapshot came from may still be running and using its own users.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -23,13 +26,14 @@ use crate::{
     state::State,
 };
 
-/// How long one step may wait.
+/// The timeout for one step.
 const STEP_WAIT: Duration = Duration::from_secs(10);
 
-/// A user of a database, and the key of the lease that it was made for.
+/// A database user's name, and the key of the lease that it was created for.
 pub(super) type Marked = (String, NameChain);
 
-/// Ends what has no lease for one activation, which a restore ends, too; it ends with `end`.
+/// Spawns the search, which runs until it completes or `deactivated` is cancelled. A restore starts
+/// a new activation, and so a new search.
 pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
     tokio::spawn(end.run_until_cancelled_owned(async move {
         let search = Search { state, credentials };
@@ -37,13 +41,13 @@ pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken
         loop {
             match search.all(&mut done).await {
                 Ok(Found::Everything) => return,
-                // Somebody may say any time that it is in force.
+                // An operator may resume expiration at any time, so poll without backoff.
                 Ok(Found::Held) => wait = ORPHANS_RETRY_MS_MIN,
                 Ok(Found::Something) => wait = (wait * 2).min(ORPHANS_RETRY_MS_MAX),
                 Err(error) => {
                     tracing::debug!(
                         reason = error.reason,
-                        "users without a lease are looked for again"
+                        "search for database users without a lease failed; retrying"
                     );
                 }
             }
@@ -52,13 +56,13 @@ pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken
     }));
 }
 
-/// How far a search has come.
+/// The result of one search pass.
 enum Found {
-    /// All connections are searched.
+    /// All connections have been searched.
     Everything,
-    /// Some are, and the others can't be reached.
+    /// The search failed on some connections.
     Something,
-    /// Nothing is ended before somebody says so.
+    /// Expiration is held, so nothing is dropped yet.
     Held,
 }
 
@@ -96,7 +100,7 @@ impl Search {
                         Err(problem) => {
                             tracing::warn!(
                                 problem,
-                                "users without a lease may be left in a database"
+                                "failed to drop database users without a lease; some may remain"
                             );
                             found = Found::Something;
                         }
@@ -111,7 +115,7 @@ impl Search {
         Ok(found)
     }
 
-    /// Ends what a connection has made and no lease is known of.
+    /// Drops the users that were created through this connection and have no lease.
     async fn at(&self, server: &PostgresServer) -> Result<(), String> {
         let databases = &self.credentials.databases;
         let (mut after, mut problem) = (String::new(), None);
@@ -124,10 +128,11 @@ impl Search {
                 return problem.map_or(Ok(()), Err);
             };
             after = last.clone();
-            // What is made now has had its lease before.
+            // A lease is committed before its user is created, so a new user is never mistaken for
+            // an orphan.
             let lost = self.look(|context| {
                 let mut lost = Vec::new();
-                // Another restore has come meanwhile.
+                // Another restore has happened in the meantime.
                 if context.view.glance::<ExpirationHolds>(&())?.is_some() {
                     return Ok(lost);
                 }
@@ -148,8 +153,8 @@ impl Search {
             for users in lost.chunks(CREDENTIALS_ENDED_AT_ONCE) {
                 let ended = databases.end(server, users).await?;
                 let gone = ended.iter().filter(|refused| refused.is_none()).count();
-                tracing::info!(gone, "users that no lease is known of are ended");
-                let late = (ended.len() < users.len()).then(|| "it takes longer".to_owned());
+                tracing::info!(gone, "dropped database users without a lease");
+                let late = (ended.len() < users.len()).then(|| "timed out before all users were dropped".to_owned());
                 problem = ended.into_iter().flatten().next().or(late).or(problem);
             }
         }

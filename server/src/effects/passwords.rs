@@ -1,5 +1,6 @@
-//! Changes passwords in other systems, on the active node: when somebody asks for it, and when it is due. The next
-//! password is on disk before the other system is told, so whatever breaks off, the right one is known.
+//! Rotates passwords in external systems, on request or on schedule. It runs on the active node.
+//! The new password is stored before it is sent to the external system, so that the valid password
+//! is known after any interruption.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,20 +36,20 @@ use crate::{
     state::State,
 };
 
-/// How often it looks for passwords that are due.
+/// The interval between scans for passwords that are due.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Where there are many, looking takes a twentieth of the time at most.
+/// Pause for this many times a scan's duration, so that scanning takes at most 5% of the time.
 const REST: u32 = 20;
-/// How long one step may wait.
+/// The timeout for one step.
 const STEP_WAIT: Duration = Duration::from_secs(10);
-/// What is left for the commit that notes what came of an attempt.
+/// The time reserved for the commit that records an attempt's outcome.
 const NOTE_MS: u64 = 2_000;
-/// First wait for a password that was due and isn't changed; it is doubled each time.
+/// The initial backoff after a scheduled rotation fails. It doubles on each failure.
 const FAILED_WAIT_MIN: Duration = Duration::from_secs(1);
-/// Longest wait for it.
+/// The maximum backoff.
 const FAILED_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Changes what is due for one activation; it ends with `end`.
+/// Spawns the scheduled rotation loop, which runs until `deactivated` is cancelled.
 pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
     tokio::spawn(end.run_until_cancelled_owned(async move {
         let mut changer = Changer {
@@ -60,7 +61,7 @@ pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken
         loop {
             let began = Instant::now();
             if let Err(error) = changer.look().await {
-                tracing::debug!(reason = error.reason, "due passwords are looked for again");
+                tracing::debug!(reason = error.reason, "scan for due password rotations failed; retrying");
             }
             sleep(LOOK_EVERY.max(began.elapsed() * REST)).await;
         }
@@ -75,17 +76,18 @@ struct On {
 
 struct Changer {
     on: On,
-    /// Each gives back its connection, and which passwords it has changed. They end with this.
+    /// One task per busy connection. Each returns its connection and its results, and is aborted
+    /// when this is dropped.
     tasks: JoinSet<(ConnectionKey, Vec<Tried>)>,
     busy: BTreeSet<ConnectionKey>,
     waits: Waits,
 }
 
-/// A password that was due, and whether it is changed.
+/// A password that was due, and whether it was rotated.
 type Tried = (PasswordOf, bool);
 
-/// Those that were due and aren't changed, each with the end of its wait and how long that is: meanwhile others have
-/// their place.
+/// The retry time and current backoff of each password whose rotation failed. Backing off frees its
+/// slot for others.
 #[derive(Default)]
 struct Waits(BTreeMap<PasswordOf, (Instant, Duration)>);
 
@@ -99,7 +101,7 @@ impl Waits {
                 self.0.insert(of, (now + wait, wait));
             }
         }
-        // Where it is still due, it would have been tried again.
+        // A password that is still due would have been retried by now.
         self.0
             .retain(|_, (until, _)| now < *until + 10 * FAILED_WAIT_MAX);
     }
@@ -110,7 +112,7 @@ impl Waits {
 }
 
 impl Changer {
-    /// Starts a task for each connection with something to change.
+    /// Starts a task for each connection that has passwords due.
     async fn look(&mut self) -> Result<(), Error> {
         while let Some(ended) = self.tasks.try_join_next() {
             match ended {
@@ -118,14 +120,15 @@ impl Changer {
                     self.busy.remove(&connection);
                     self.waits.note(tried, Instant::now());
                 }
-                // Nobody knows whose it was.
+                // The failed task's connection is unknown, so stop them all.
                 Err(_) => {
                     self.tasks.shutdown().await;
                     self.busy.clear();
                 }
             }
         }
-        // After a restore another cluster may have these passwords: nobody changes them before somebody says so.
+        // After a restore, another cluster may be using these passwords. Do not rotate them until
+        // an operator resumes expiration.
         let mounts = self.on.look(|context| {
             let is_held = context.view.glance::<ExpirationHolds>(&())?.is_some();
             match is_held {
@@ -172,7 +175,8 @@ impl On {
         rule(pinned.context(&view, &keys, &bounds, &(), None))
     }
 
-    /// Changes passwords one after the other. Without its system nothing is begun.
+    /// Rotates a connection's due passwords in sequence. No rotation starts unless a login to the
+    /// database succeeds.
     async fn change_all(self, due: DuePasswords) -> (ConnectionKey, Vec<Tried>) {
         let connection = due.server.connection;
         let call = PostgresCall {
@@ -192,7 +196,7 @@ impl On {
                 tracing::warn!(
                     reason = error.reason,
                     problem = error.message,
-                    "a password that is due isn't changed: it is tried again"
+                    "scheduled password rotation failed; will retry"
                 );
             }
         }
@@ -218,10 +222,10 @@ impl On {
     }
 }
 
-/// Changes a password, and takes note of which one is in force now.
+/// Sets the new password in the external system, and commits which password is now in effect.
 ///
 /// # Errors
-/// It isn't the new one, or nobody knows.
+/// The new password is not in effect, or the outcome is unknown.
 pub async fn change(
     state: &State,
     credentials: &Credentials,
@@ -229,9 +233,9 @@ pub async fn change(
 ) -> Result<(), Error> {
     let (node, databases) = (&state.node, &credentials.databases);
     let latest = rotation.began.get() + DATABASE_ISSUE_BEGIN_MS_MAX;
-    // The next active node may go on with it later on.
+    // If this node stops being active, the next active node can resume the rotation.
     let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
-    // All of it, with the logins behind it, ends before another attempt may begin.
+    // The attempt, including the verification logins, must finish before another attempt may start.
     let end = (rotation.began.get()).saturating_add(CREDENTIAL_ISSUE_MS_MAX - NOTE_MS);
     let end = Instant::now() + Duration::from_millis(end.saturating_sub(node.cluster_time_ms()));
     let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
@@ -275,11 +279,12 @@ pub async fn change(
         return Err(Error::new(
             Code::FailedPrecondition,
             "ROTATION_PENDING",
-            "it took too long, and isn't known yet which password is in force: try again a little later",
+            "password rotation timed out, and it is not yet known which password is in \
+             effect; try again later",
         ));
     }
     let refused = |problem: &str| {
-        let message = format!("the other system refuses: {problem}");
+        let message = format!("the external system rejected the request: {problem}");
         Err(Error::new(
             Code::FailedPrecondition,
             "SYSTEM_REFUSED",
@@ -289,21 +294,21 @@ pub async fn change(
     match answer {
         _ if outcome == RotationOutcome::Changed => Ok(()),
         PostgresAnswer::Done if rotation.call.work == PostgresWork::LogIn => Ok(()),
-        PostgresAnswer::Done => refused("nobody can log in with the new password"),
+        PostgresAnswer::Done => refused("failed to log in with the new password"),
         PostgresAnswer::Refused(problem) => refused(&problem),
         PostgresAnswer::Unreachable(problem) => {
-            let message = format!("the other system can't be reached: {problem}");
+            let message = format!("failed to reach the external system: {problem}");
             Err(Error::new(Code::Unavailable, "SYSTEM_UNREACHABLE", message))
         }
     }
 }
 
-/// Which password is in force, by whether one can log in with the old and the next one, and whether the next one was
-/// set by this attempt. Where the server asks for none, both are taken.
+/// Determines which password is in effect, from whether the old and the new one can log in, and
+/// whether this attempt set the new one. A server that requires no password accepts both.
 fn proven(is_set: bool, old: Option<bool>, next: Option<bool>) -> RotationOutcome {
     match (old, next) {
         (_, Some(true)) if is_set => RotationOutcome::Changed,
-        // A pooler may judge by a list of its own, and a replica may lag.
+        // A connection pooler may use its own password list, and a replica may lag.
         _ if is_set => RotationOutcome::Unproven,
         (Some(false), Some(true)) => RotationOutcome::Changed,
         (Some(true), Some(false)) => RotationOutcome::Unchanged,
@@ -317,7 +322,7 @@ mod tests {
 
     use super::*;
 
-    /// Each wait is twice as long as the one before, up to a minute.
+    /// The backoff doubles on each failure, up to one minute.
     #[test]
     fn what_fails_leaves_its_place_to_others() {
         let random: &mut dyn Random = &mut crate::random::SystemRandom;
@@ -338,7 +343,7 @@ mod tests {
         assert!(waits.is_over(&of("a"), now) && waits.0.is_empty());
     }
 
-    /// One that the server has set is kept, too, where the old one alone is taken.
+    /// A password that the server has set is kept even if only the old one can log in.
     #[test]
     fn no_password_is_given_up_before_another_is_proven() {
         let (yes, no) = (Some(true), Some(false));

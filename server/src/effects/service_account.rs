@@ -1,15 +1,15 @@
-//! What Kubernetes gives the pod that a node runs in. It is read each time: the cluster puts new files there long
-//! before the old ones end.
+//! Reads the Kubernetes service account of this node's pod. The files are read on every use,
+//! because Kubernetes replaces them well before they expire.
 
 use std::path::Path;
 
 use tenure_backends::question::ServiceAccount;
 use tokio::fs::read_to_string;
 
-/// Where pods have it.
+/// Where Kubernetes mounts the service account.
 const FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// The service account of this pod; `None`: there is none, or this is no pod.
+/// Returns this pod's service account, or `None` if it has none or the node is not in a pod.
 pub async fn read() -> Option<ServiceAccount> {
     let folder = Path::new(FOLDER);
     let token = read_to_string(folder.join("token")).await.ok()?;

@@ -1,6 +1,10 @@
-//! `grpc.health.v1`: `""` = the process lives and its disk answers, sealed or not; `tenure.ready` =
-//! unsealed and able to serve; `tenure.active` = the active node. Answers three yes-or-no
-//! questions and shows nothing else; never blocks the reactor on the disk.
+//! The `grpc.health.v1` service. It answers three yes-or-no checks and reveals nothing else:
+//!
+//! - `""`: the process is running and its disk responds, whether or not it is sealed.
+//! - `tenure.ready`: the node is unsealed and able to serve.
+//! - `tenure.active`: the node is the active node.
+//!
+//! Disk probes never block the async runtime.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,36 +26,36 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use crate::limits::{DISK_PROBE_CACHE_MS, DISK_PROBE_MS_MAX, HEALTH_WATCHES_MAX};
 
-/// Health of the process.
+/// The service name for liveness.
 pub const SERVICE_LIVE: &str = "";
-/// Health of serving.
+/// The service name for readiness.
 pub const SERVICE_READY: &str = "tenure.ready";
-/// Health of being active.
+/// The service name that is healthy only on the active node.
 pub const SERVICE_ACTIVE: &str = "tenure.active";
 
-/// What this node can do now.
+/// This node's current readiness and role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HealthState {
     /// Unsealed and able to serve, as active node or standby.
     pub ready: bool,
-    /// The active node.
+    /// This node is the active node.
     pub active: bool,
 }
 
-/// A small real read of the data disk.
+/// Checks the data disk with a small real read.
 pub trait DiskProbe: Send + Sync + 'static {
-    /// Reads something. May block: it runs on a thread of its own.
+    /// Reads from the disk. May block, because it runs on a dedicated thread.
     fn probe(&self) -> Result<(), String>;
 }
 
-/// The last finished probe, and the one that runs.
+/// The start time of the running probe, and the start time and result of the last completed one.
 #[derive(Clone, Debug, Default)]
 struct ProbeState {
     running_since: Option<Instant>,
     last: Option<(Instant, bool)>,
 }
 
-/// Asks the disk, at most one question at a time and not more often than the cache allows.
+/// Runs disk probes, one at a time, and caches their result.
 #[derive(Debug)]
 struct Disk {
     ask: SyncSender<()>,
@@ -63,18 +67,18 @@ impl Disk {
         let (ask, asked) = sync_channel::<()>(1);
         let state = watch::Sender::new(ProbeState::default());
         let results = state.clone();
-        // A thread and not the blocking pool: a disk that hangs for ever must hold neither a pool
-        // thread nor the end of the process.
+        // Use a dedicated thread rather than the blocking pool, so that a hung disk neither
+        // occupies a pool thread nor blocks process exit.
         std::thread::Builder::new()
             .name("disk-probe".into())
             .spawn(move || {
                 while asked.recv().is_ok() {
                     let result = probe.probe();
                     if let Err(error) = &result {
-                        tracing::error!(error, "the disk doesn't answer the health probe");
+                        tracing::error!(error, "disk health probe failed");
                     }
                     results.send_modify(|state| {
-                        // The answer is as old as its question.
+                        // The result's age counts from when the probe started.
                         let began = state.running_since.take().unwrap_or_else(Instant::now);
                         state.last = Some((began, result.is_ok()));
                     });
@@ -104,12 +108,12 @@ impl Disk {
             return good;
         }
         if ask && self.ask.try_send(()).is_err() {
-            // The probing thread is gone: nobody can vouch for the disk.
+            // The probe thread has exited, so the disk's health is unknown.
             self.state.send_modify(|state| state.running_since = None);
             return false;
         }
         let began = self.state.borrow().running_since.unwrap_or(now);
-        // Whoever comes while a probe hangs shares its deadline and waits no longer than that.
+        // Callers that arrive while a probe hangs share that probe's deadline.
         let answer = state.wait_for(|state| state.last.is_some_and(|(at, _)| at >= began));
         match tokio::time::timeout_at(began + patience, answer).await {
             Ok(Ok(state)) => state.last.is_some_and(|(_, good)| good),
@@ -118,7 +122,7 @@ impl Disk {
     }
 }
 
-/// The health service. Clones share the probe and the bound on watches.
+/// The health service. Clones share the disk probe and the limit on watches.
 #[derive(Clone)]
 pub struct HealthService {
     state: watch::Receiver<HealthState>,
@@ -136,8 +140,8 @@ impl std::fmt::Debug for HealthService {
 }
 
 impl HealthService {
-    /// Makes the service and the thread that probes the disk. When `stop` is cancelled, ready and
-    /// active turn to NOT_SERVING and watches end.
+    /// Creates the service and starts the disk probe thread. When `stop` is cancelled, the ready
+    /// and active checks become NOT_SERVING and watches close.
     pub fn new(
         state: watch::Receiver<HealthState>,
         probe: Arc<dyn DiskProbe>,
@@ -152,15 +156,15 @@ impl HealthService {
         })
     }
 
-    /// The gRPC service, with its small message limit.
+    /// Returns the gRPC service, with a small message size limit.
     pub fn into_server(self) -> HealthServer<Self> {
         HealthServer::new(self).max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX)
     }
 
-    /// The health of one service now; `None` if there is no such service.
+    /// Returns the current health of a service, or `None` if the name is unknown.
     pub async fn status(&self, service: &str) -> Option<bool> {
         let state = *self.state.borrow();
-        // A state whose source is gone, or that of a node that is leaving, is no state to rely on.
+        // The state is stale if its sender is gone or the node is shutting down.
         let serving = !self.stop.is_cancelled() && self.state.has_changed().is_ok();
         match service {
             SERVICE_LIVE => Some(self.disk.answers().await),
@@ -179,7 +183,8 @@ impl HealthService {
     ) {
         let mut told: Option<ServingStatus> = None;
         loop {
-            // Before the look, so that no change falls between look and wait.
+            // Mark the state as seen before reading it, so that no change is missed before the
+            // wait.
             self.state.mark_unchanged();
             let now = match self.status(&service).await {
                 Some(good) => serving(good),
@@ -201,11 +206,12 @@ impl HealthService {
                 }
             };
             tokio::select! {
-                // Looks once more: the watcher is told NOT_SERVING before the stream ends.
+                // Loop once more, so that the watcher receives NOT_SERVING before the stream
+                // closes.
                 () = stop.cancelled() => {}
                 () = changed => {}
                 () = out.closed() => return,
-                // The watcher asks again; that is cheaper than to keep all who ever asked.
+                // Evicted. The watcher reconnects, which is cheaper than keeping every watch open.
                 () = signal.preempted() => return,
             }
         }
@@ -235,7 +241,7 @@ impl Health for HealthService {
         match self.status(&request.get_ref().service).await {
             Some(good) => Ok(Response::new(response(serving(good)))),
             None => {
-                let message = "there is no such service";
+                let message = "unknown health service name";
                 Err(refusal(
                     Code::NotFound,
                     "SERVICE_UNKNOWN",
@@ -258,7 +264,7 @@ impl Health for HealthService {
             .watches
             .take_preemptible(from, Claim::Common, signal.clone())
         else {
-            let message = "there are too many health watches";
+            let message = "too many health watches";
             return Err(refusal(
                 Code::ResourceExhausted,
                 "TOO_MANY_WATCHES",

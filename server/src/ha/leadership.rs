@@ -1,5 +1,5 @@
-//! Makes an unsealed leader active, and runs what only the active node does. One loop for
-//! the life of the process, so that there can't be two.
+//! Activates an unsealed leader and runs the tasks that only the active node performs. A single
+//! loop runs for the life of the process, so that activations cannot overlap.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,11 +9,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::state::Keys;
 
-/// How soon a failed activation is tried again.
+/// The delay before retrying a failed activation.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// Follows leadership until `stop`. `duties` starts the active node's own tasks; they end
-/// when the token that it is given is cancelled.
+/// Follows leadership changes until `stop` is cancelled. `start_tasks` starts the active node's
+/// background tasks, which must exit when the token passed to it is cancelled.
 pub async fn run(
     node: Node,
     keys: Arc<Keys>,
@@ -37,7 +37,7 @@ pub async fn run(
                     tracing::info!(term = now.term, "this node is no longer active");
                 }
                 Err(error) => {
-                    tracing::warn!(term = now.term, %error, "the leader did not become active");
+                    tracing::warn!(term = now.term, %error, "failed to become active after winning the election");
                 }
             }
             if stop.run_until_cancelled(sleep(RETRY_AFTER)).await.is_none() {
@@ -47,7 +47,7 @@ pub async fn run(
         }
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
-            // Unsealing is no change of leadership: look again.
+            // Unsealing does not signal a leadership change, so poll for it.
             () = sleep(RETRY_AFTER) => {}
             () = stop.cancelled() => return,
         }

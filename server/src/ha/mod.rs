@@ -1,5 +1,5 @@
-//! What this node is to the others and to its orchestrator: leadership, forwarding, health.
-//! Never reads or decides on secrets.
+//! High availability: leadership, health checks and node monitoring. This module never reads
+//! secrets or authorizes requests.
 
 pub mod health;
 pub mod leadership;

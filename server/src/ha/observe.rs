@@ -1,5 +1,5 @@
-//! Keeps what this node says of itself up to date: its health, its problems, and the gauges of its
-//! store. All of it comes from what the node knows already: probes cost the cluster nothing.
+//! Keeps this node's health state, problems and store gauges up to date. It uses only local
+//! knowledge, so health checks put no load on the cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,14 +20,14 @@ use crate::{
     state::StateView,
 };
 
-/// How often health and metrics are brought up to date.
+/// The interval at which health and metrics are updated.
 pub const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// No leader with a quorum is heard of.
+/// This node has not heard from a leader that has a quorum.
 const NO_QUORUM: &str = "no_quorum";
 /// The cluster has removed this node.
 const REMOVED: &str = "removed_from_cluster";
-/// The disk of the data folder has little room left.
+/// The data directory's disk is low on space.
 const DISK_NEARLY_FULL: &str = "disk_nearly_full";
 /// An fsync of the Raft log is overdue.
 const DISK_STALLED: &str = "disk_stalled";
@@ -36,7 +36,7 @@ const REPLICATION_LAG: &str = "replication_lag";
 /// A member was restarted from an older copy of its data directory.
 const MEMBER_LOST_DATA: &str = "member_lost_data";
 
-/// Looks at the node for as long as it runs.
+/// Monitors the node until the task is cancelled.
 pub async fn look_after(on: Arc<Instance>, state: watch::Sender<HealthState>) {
     let node = &on.state.node;
     let mut ticks = interval(LOOK_EVERY);
@@ -49,7 +49,7 @@ pub async fn look_after(on: Arc<Instance>, state: watch::Sender<HealthState>) {
         let quorum = node.quorum();
         let is_audited = on.audit.look(&on.problems);
         unaudited.look(is_audited || !active, node);
-        // Between two leaders it serves, too: calls wait for the next one.
+        // The node stays ready during an election, because requests wait for the next leader.
         let ready = unsealed
             && quorum == Quorum::Held
             && is_audited
@@ -59,7 +59,7 @@ pub async fn look_after(on: Arc<Instance>, state: watch::Sender<HealthState>) {
             let now = HealthState { ready, active };
             std::mem::replace(known, now) != now
         });
-        // A node that has just been opened may have to find its leader first.
+        // A newly unsealed node gets time to find its leader.
         if quorum == Quorum::Held || !unsealed {
             quorum_seen = Instant::now();
         }
@@ -80,7 +80,7 @@ pub async fn look_after(on: Arc<Instance>, state: watch::Sender<HealthState>) {
     }
 }
 
-/// A leader that can't record calls: it refuses the writes of the whole cluster.
+/// Detects a leader without a working audit device, which would reject the whole cluster's writes.
 #[derive(Default)]
 struct Unaudited {
     since: Option<Instant>,
@@ -88,7 +88,7 @@ struct Unaudited {
 }
 
 impl Unaudited {
-    /// Lets another node lead if this goes on.
+    /// Transfers leadership if auditing has been failing for too long.
     fn look(&mut self, is_well: bool, node: &Node) {
         if is_well {
             self.since = None;
@@ -104,8 +104,8 @@ impl Unaudited {
         let node = node.clone();
         tokio::spawn(async move {
             match node.hand_over(None).await {
-                Ok(_) => tracing::warn!("another node leads: no audit device works on this one"),
-                Err(error) => tracing::warn!(%error, "no audit device works on the leader"),
+                Ok(_) => tracing::warn!("transferred leadership because no audit device works on this node"),
+                Err(error) => tracing::warn!(%error, "no audit device works on the leader, and transferring leadership failed"),
             }
         });
     }
@@ -115,8 +115,8 @@ fn tell_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
     if is_lost {
         problems.set(
             NO_QUORUM,
-            "there is no quorum: too many members are away, or this node is cut off from them. \
-             Nothing can be read or written here until there is one",
+            "no quorum: too many members are down, or this node is partitioned from them. \
+             This node cannot serve reads or writes until quorum is restored",
         );
     } else {
         problems.clear(NO_QUORUM);
@@ -124,8 +124,8 @@ fn tell_quorum(problems: &Problems, quorum: Quorum, is_lost: bool) {
     if quorum == Quorum::Removed {
         problems.set(
             REMOVED,
-            "the cluster has removed this node, for good. To come back it joins as a new node, with \
-             an empty data folder",
+            "this node was permanently removed from the cluster. To add it again, empty its \
+             data directory and join it as a new node",
         );
     }
 }
@@ -161,13 +161,13 @@ fn report_replication(problems: &Problems, node: &Node) {
 }
 
 fn tell_disk(problems: &Problems, disk: Option<DiskSpace>) {
-    // One that doesn't answer is told by the health of the process.
+    // An unresponsive disk is reported by the liveness check.
     let Some(disk) = disk else { return };
     if is_low(disk) {
         let mib = disk.free >> 20;
         let text = format!(
-            "the disk of the data folder is nearly full: {mib} MiB are left. When it is full, this \
-             node stops"
+            "the data directory's disk is nearly full: {mib} MiB free. This node stops when \
+             the disk is full"
         );
         problems.set(DISK_NEARLY_FULL, text);
     } else {
@@ -175,13 +175,13 @@ fn tell_disk(problems: &Problems, disk: Option<DiskSpace>) {
     }
 }
 
-/// On a large disk a fraction would warn when there is room for months, on a small one a number of
-/// bytes would warn all the time.
+/// Applies the lower of two thresholds. A fraction alone would warn months early on a large disk,
+/// and a byte count alone would always warn on a small one.
 fn is_low(disk: DiskSpace) -> bool {
     disk.free < DISK_LOW_BYTES.min(disk.total / DISK_LOW_FRACTION)
 }
 
-/// The gauges of the store.
+/// Updates the store's gauges.
 fn show(on: &Instance, status: &NodeStatus) {
     let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     let gauges = &on.metrics.store;

@@ -1,5 +1,5 @@
-//! Keeps which versions of the program have run the cluster: whoever becomes active adds its own, once.
-//! Nothing is decided by it.
+//! Records the Tenure versions that have run the cluster. A node adds its version, once, when it
+//! becomes active. The history is informational only.
 
 use std::time::Duration;
 
@@ -12,16 +12,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{error::Error, random::SystemRandom, state::State};
 
-/// How long one try may take.
+/// The timeout for one attempt.
 const TRY_WAIT: Duration = Duration::from_secs(5);
-/// How soon it is tried again.
+/// The delay between attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Adds the version of this program, unless it is there; `end` is the end of this activation.
+/// Spawns a task that adds this binary's version to the history, retrying until `deactivated` is
+/// cancelled.
 pub fn start(state: State, end: CancellationToken) {
     tokio::spawn(end.run_until_cancelled_owned(async move {
         while let Err(error) = add(&state).await {
-            tracing::debug!(reason = error.reason, "this version can't be noted yet");
+            tracing::debug!(reason = error.reason, "failed to record this version in the version history; retrying");
             sleep(RETRY_AFTER).await;
         }
     }));
@@ -65,7 +66,7 @@ mod tests {
         let keyring = Keyring::generate(UnixMillis::new(0), &mut TestRandom::new(1));
         let barrier = Barrier::new(&keyring).unwrap();
         let mut store = MemoryStore::default();
-        // An upgrade that is taken back, and made again.
+        // An upgrade that is rolled back and then repeated.
         for (at, version) in ["1.0.0", "1.0.0", "1.1.0", "1.0.0", "1.1.0"]
             .into_iter()
             .enumerate()

@@ -1,5 +1,5 @@
-//! Keys of GnuPG (`keys/`, public parts alone) and such as are made here, whose private part opens what
-//! was encrypted.
+//! Tests with public keys exported from GnuPG (`keys/`), and with generated key pairs whose private
+//! key decrypts the result.
 
 use pgp::{
     composed::{
@@ -19,7 +19,7 @@ const ENDS: &[u8] = include_bytes!("../../keys/ends.asc");
 const REVOKED: &[u8] = include_bytes!("../../keys/revoked.asc");
 const SUBKEY_REVOKED: &[u8] = include_bytes!("../../keys/oldsub.asc");
 const RSA: &[u8] = include_bytes!("../../keys/rsa.asc");
-/// When they were made: 2026-11-22, in seconds.
+/// The creation time of the fixtures, 2026-11-22, in Unix seconds.
 const MADE: u64 = 1_795_340_000;
 const YEAR: u64 = 365 * 86_400;
 
@@ -27,7 +27,7 @@ fn parse(key: &[u8]) -> Result<PgpKey, PgpError> {
     PgpKey::parse(key, MADE + 86_400)
 }
 
-/// A key pair: one part signs, another one encrypts.
+/// Generates a signing primary key with an encryption subkey.
 fn pair(of: KeyType) -> SignedSecretKey {
     let mut subkey = SubkeyParamsBuilder::default();
     subkey.key_type(of).can_encrypt(EncryptionCaps::All);
@@ -61,7 +61,7 @@ fn who_has_the_private_key_reads_it() {
         public.to_writer(&mut binary).unwrap();
         let armored = public.to_armored_bytes(ArmorOptions::default()).unwrap();
         for given in [binary, armored] {
-            // It was made just now.
+            // The key was just generated.
             let key = PgpKey::parse(&given, 0).unwrap();
             assert_eq!(key.fingerprint(), format!("{:x}", pair.fingerprint()));
             let message = key.encrypt(b"hvs.canary").unwrap();
@@ -72,7 +72,7 @@ fn who_has_the_private_key_reads_it() {
     }
 }
 
-/// Planted bugs: a subkey counts whoever has bound it; a revocation is overlooked. Caught.
+/// Catches accepting a subkey that another key has bound, and overlooking a revocation.
 #[test]
 fn keys_that_are_not_meant_or_not_valid_any_more_are_refused() {
     let refused = |key: &[u8]| parse(key).err();
@@ -88,7 +88,7 @@ fn keys_that_are_not_meant_or_not_valid_any_more_are_refused() {
     assert!(parse(ENDS).is_ok());
     let later = PgpKey::parse(ENDS, MADE + 2 * YEAR + 7 * 86_400);
     assert_eq!(later.err(), Some(PgpError::NotValid));
-    // A subkey that another key has bound is no part of this one.
+    // A subkey that is bound by another primary key must be ignored.
     let [mut key, other] =
         [RSA, ENDS].map(|key| SignedPublicKey::from_reader_single(key).unwrap().0);
     key.public_subkeys = other.public_subkeys;
@@ -118,7 +118,7 @@ fn what_is_no_public_key_is_refused() {
     ));
 }
 
-/// No cut and no flipped bit panics; a key that is accepted all the same is the same one.
+/// No truncation or bit flip may panic. A damaged key that still parses has the same fingerprint.
 #[test]
 fn damaged_keys_do_not_panic() {
     let (key, _) = SignedPublicKey::from_reader_single(ENDS).unwrap();

@@ -1,4 +1,4 @@
-//! Whom a record is about: a token, its policies, and what they say of the call.
+//! The `auth` part of an audit record: the token, its policies and the authorization result.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use tenure_core::{
 use super::{ROOT, Request, hashes::Hashes};
 use crate::operations::timestamp;
 
-/// Whom a record is about when nobody is known.
+/// The token type recorded when there is no authenticated caller.
 pub(super) const NOBODY: &str = "default";
 
 #[derive(Default, Serialize)]
@@ -95,7 +95,7 @@ pub(super) struct Granting<'a> {
     pub(super) kind: &'static str,
 }
 
-/// The path of the rule that decided, as its policies write it.
+/// The deciding rule: its path pattern, and the policies that contain it.
 #[derive(Serialize)]
 pub(super) struct Rule<'a> {
     pub(super) path: &'a str,
@@ -142,7 +142,7 @@ pub(super) fn names<'a>(policies: impl IntoIterator<Item = &'a PolicyName>) -> V
     policies.into_iter().map(PolicyName::as_str).collect()
 }
 
-/// Who makes the request, and what its policies say of it.
+/// Builds the `auth` part from the caller and the authorization result.
 pub(super) fn auth<'a>(hashes: &Hashes, request: &Request<'a>, token: Option<String>) -> Auth<'a> {
     let results = request
         .allowed

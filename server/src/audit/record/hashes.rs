@@ -1,4 +1,4 @@
-//! What hashes for one device.
+//! Hashes values with one device's HMAC key.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use tenure_core::{barrier::AuditKey, types::TokenId};
 
 use crate::audit::hashed::hashed;
 
-/// The key of a device, and its options.
+/// A device's HMAC key and hashing options.
 pub(super) struct Hashes {
     pub(super) key: AuditKey,
     pub(super) of_accessors: bool,
@@ -22,14 +22,15 @@ impl Hashes {
         }
     }
 
-    /// A path, or a text that may name one, with hashes for the tokens in it. Without a key they are left out.
+    /// Replaces the tokens in a path or message with their HMACs, or with a placeholder if there is
+    /// no key.
     pub(super) fn text<'t>(hashes: Option<&Self>, text: &'t str) -> Cow<'t, str> {
         TokenId::hidden_in(text, |token| {
             hashes.map_or_else(|| "(a token)".to_owned(), |hashes| hashes.key.hash(token))
         })
     }
 
-    /// The text of an object with hashes for its values, but for the fields that the mount shows.
+    /// Hashes the values in a JSON object, except in fields that the mount exempts from hashing.
     pub(super) fn data(
         &self,
         (text, is_answer): (&str, bool),

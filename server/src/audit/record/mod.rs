@@ -1,7 +1,8 @@
-//! The records: a line of JSON each, with the fields that Vault writes, so that whatever reads its audit log reads
-//! this one. Beside them stands the rule that decided (`policy_results.rule`).
+//! Formats audit records. Each is one line of JSON with Vault's fields, so that tools for Vault's
+//! audit log can read it. Tenure adds the deciding rule, as `policy_results.rule`.
 //!
-//! A hash stands for tokens, accessors and values; names, paths, policies and addresses are in clear.
+//! Tokens, accessors and values are replaced with HMACs. Names, paths, policies and addresses are
+//! in plaintext.
 
 mod auth;
 mod hashes;
@@ -27,59 +28,59 @@ use self::{
 use super::call::AuditedHeader;
 use crate::config::AuditDevice;
 
-/// There is one namespace.
+/// The only namespace.
 const ROOT: &str = "root";
 
-/// Which records are written.
+/// Which records to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The request, before anything is done for it.
+    /// The request record, written before the request has any effect.
     Request,
-    /// Its answer.
+    /// The response record.
     Response,
-    /// Both, of a request that only had to be answered.
+    /// Both records, for a request without side effects.
     Both,
 }
 
-/// What is known of a request. It has no `Debug`: it holds secrets.
+/// The request details for a record. It has no `Debug`, because it holds secrets.
 #[derive(Default)]
 pub struct Request<'a> {
-    /// As it is in the logs.
+    /// The request ID, as it appears in logs.
     pub id: &'a str,
-    /// Address and port that it came from.
+    /// The client's address and port.
     pub remote: &'a str,
-    /// The token that it shows, whatever it is.
+    /// The token that the client presented, valid or not.
     pub token: Option<&'a str>,
-    /// Whose that is.
+    /// The authenticated caller.
     pub caller: Option<&'a Caller>,
-    /// What is done.
+    /// The requested operation.
     pub operation: Option<Operation>,
-    /// The logical path that it is done to.
+    /// The logical path.
     pub path: &'a str,
-    /// The text of a JSON object.
+    /// The request data, as the text of a JSON object.
     pub data: Option<&'a str>,
-    /// For how many seconds its answer is to be wrapped.
+    /// The response wrapping TTL, in seconds.
     pub wrap_ttl: Option<u64>,
-    /// Headers that are to be shown.
+    /// The headers to include.
     pub headers: &'a [AuditedHeader],
-    /// What answers for the path.
+    /// The mount that serves the path.
     pub mount: Option<&'a MountRecord>,
-    /// Its fields. `None`: whatever its values are, hashes stand for them.
+    /// The endpoint's audit field settings. If `None`, all values are hashed, whatever their type.
     pub fields: Option<AuditedFields>,
-    /// Whether it may be made; `None`: nobody has judged that.
+    /// Whether the request was authorized, or `None` if it did not reach authorization.
     pub allowed: Option<bool>,
-    /// The rule that said so.
+    /// The policy rule that decided.
     pub rule: Option<&'a DecidingRule>,
 }
 
-/// What came of it. It has no `Debug`: it holds secrets.
+/// The result of a request. It has no `Debug`, because it holds secrets.
 #[derive(Default)]
 pub struct Outcome<'a> {
-    /// The answer as HTTP gives it.
+    /// The response body, in its HTTP JSON form.
     pub answer: Option<&'a [u8]>,
-    /// Where it waits, if it is wrapped.
+    /// The wrapping token's details, if the response was wrapped.
     pub wrap_info: Option<&'a v1::WrapInfo>,
-    /// Why it was refused.
+    /// The error message, if the request failed.
     pub error: Option<&'a str>,
 }
 
@@ -96,8 +97,8 @@ struct Line<'a> {
     error: Option<&'a str>,
 }
 
-/// The lines of a request for one device, each with a line feed. Without a barrier there is no key to hash with:
-/// then they hold path, address and result, and no value.
+/// Formats a request's records for one device, each ending with a newline. Without a barrier there
+/// is no HMAC key, so the records hold only the path, address and result.
 pub fn lines(
     record: Record,
     device: &AuditDevice,
@@ -126,12 +127,12 @@ pub fn lines(
             response,
             error,
         };
-        // Writing to memory, it can't fail: all keys are texts.
+        // This cannot fail: it writes to memory, and all keys are strings.
         let _ = serde_json::to_writer(&mut lines, &line);
         lines.push(b'\n');
     };
     if record != Record::Response {
-        // Of a request the record says why it was refused for want of a right, and nothing of what came of it.
+        // The request record includes the error only if the request was not authorized.
         let refused = error.as_deref().filter(|_| request.allowed != Some(true));
         push("request", &auth, None, refused);
     }
@@ -158,7 +159,7 @@ pub fn lines(
             .zip(outcome.wrap_info)
             .map(|(hashes, info)| WrapPart::new(hashes, info)),
     };
-    // Who has just logged in is whom the record is about.
+    // For a login, the record describes the newly issued token.
     let auth = match request.caller {
         None => given.as_ref().unwrap_or(&auth),
         Some(_) => &auth,
@@ -167,7 +168,7 @@ pub fn lines(
     lines
 }
 
-/// What a device is tried with: the same line as Vault's.
+/// Returns the record used to test a device. It is the same as Vault's.
 pub fn test_line() -> Vec<u8> {
     let request = Request {
         operation: Some(Operation::Update),

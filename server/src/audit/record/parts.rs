@@ -1,4 +1,4 @@
-//! The parts of a record beside whom it is about: the request, and its answer.
+//! The `request` and `response` parts of an audit record.
 
 use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr};
 
@@ -155,7 +155,7 @@ impl<'a> WrapPart<'a> {
     }
 }
 
-/// An answer as HTTP gives it: in the envelope, or bare.
+/// The audited fields of an HTTP JSON response, with or without Vault's envelope.
 #[derive(Default, Deserialize)]
 pub(super) struct Rendered<'a> {
     #[serde(borrow)]
@@ -165,7 +165,7 @@ pub(super) struct Rendered<'a> {
     pub(super) auth: Option<RenderedAuth>,
 }
 
-/// Bare JSON is data as a whole.
+/// Parses a response body. JSON without an envelope is treated entirely as data.
 pub(super) fn rendered(answer: &[u8]) -> Rendered<'_> {
     let whole: Option<&RawValue> = serde_json::from_slice(answer).ok();
     let enveloped = serde_json::from_slice::<Rendered<'_>>(answer).ok();

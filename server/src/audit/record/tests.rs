@@ -1,4 +1,4 @@
-//! Lines against those of OpenBao 2.7.2, and what they must not hold.
+//! Compares records with those of OpenBao 2.7.2, and checks that they contain no secrets.
 
 use serde_json::{Value, json};
 use tenure_core::{barrier::Keyring, testing::TestRandom, types::UnixMillis};
@@ -42,7 +42,7 @@ fn read(lines: &[u8]) -> Vec<Value> {
         .collect()
 }
 
-/// The names are those of OpenBao 2.7.2.
+/// The field names match OpenBao 2.7.2.
 #[test]
 fn a_request_and_its_answer_are_two_lines() {
     let (barrier, device) = (barrier(), device(&[]));
@@ -100,7 +100,7 @@ fn without_a_key_there_is_no_value() {
     assert_eq!(response["error"], "refused");
 }
 
-/// Nobody has said what the values of a call without a right are: a number may be a secret.
+/// An unauthorized request has no field settings, so even a number may be a secret.
 #[test]
 fn tokens_in_paths_and_values_of_strangers_are_hashed() {
     let (barrier, device) = (barrier(), device(&[]));

@@ -1,4 +1,4 @@
-//! What is packed is unpacked, and nothing else is.
+//! Tests that archives round-trip, and that truncated, corrupt and foreign archives are rejected.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn frames() -> Vec<Bytes> {
     frames
         .map(|(n, length)| {
             let bytes = (0..*length).map(|at| (at * 31 + n + at / 251) as u8);
-            // No gzip begins like this.
+            // The first byte must differ from the gzip magic number.
             [b'T'].into_iter().chain(bytes).collect()
         })
         .collect()
@@ -19,7 +19,7 @@ async fn packed(frames: Vec<Result<Bytes, Status>>) -> (Vec<u8>, bool) {
     let mut all = Vec::new();
     while let Some(piece) = pieces.next().await {
         let Ok(piece) = piece else {
-            assert!(pieces.next().await.is_none(), "more behind an error");
+            assert!(pieces.next().await.is_none(), "the stream continued after an error");
             return (all, false);
         };
         all.extend_from_slice(&piece);
@@ -46,7 +46,7 @@ fn unpacked(bytes: &[u8], cut: usize) -> Result<Vec<u8>, FormatError> {
     Ok(all)
 }
 
-/// A gzipped tar with these members.
+/// Builds a gzipped tar archive with these members.
 fn archive(members: &[(&str, &[u8])]) -> Vec<u8> {
     let mut packer = Packer::default();
     for (name, data) in members {
@@ -65,7 +65,7 @@ async fn an_archive_holds_the_file_and_a_bare_file_is_one_too() {
     }
 }
 
-/// Other programs read it, and find the last member at its end.
+/// The system's `tar` can list the archive, and the checksum member comes last.
 #[tokio::test]
 async fn tar_reads_it() {
     let (archive, _) = whole().await;
@@ -108,11 +108,11 @@ async fn what_broke_off_is_no_archive() {
 #[tokio::test]
 async fn a_changed_archive_is_refused_or_holds_the_same() {
     let (archive, file) = whole().await;
-    // Behind the two bytes that say that it is packed.
+    // Skip the two bytes of the gzip magic number.
     for at in (2..archive.len()).step_by(53) {
         let mut changed = archive.clone();
         changed[at] ^= 1 << (at % 8);
-        // The time in the head of a gzip says nothing.
+        // Some bytes, such as the gzip header's timestamp, do not affect the content.
         let same = unpacked(&changed, 4_096).is_ok_and(|found| found == file);
         assert!(same || unpacked(&changed, 4_096).is_err(), "{at}");
     }
@@ -133,7 +133,7 @@ fn archives_of_others_are_refused() {
     let noise = noise.finish().unwrap();
     assert_eq!(unpacked(&noise, 100).err(), Some(FormatError::NotOne));
     assert!(unpacked(&[0x1f, 0x8b, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10], 100).is_err());
-    // Packed anew by hand: other names for the same, and more padding.
+    // An archive repacked by hand has `./` prefixes and more padding.
     let again = archive(&[("./state/1", b"Ta"), ("./SHA256SUMS.sealed", b"b")]);
     assert_eq!(unpacked(&again, 100).unwrap(), b"Tab");
 }

@@ -1,4 +1,5 @@
-//! Calls of AWS: keys are found, requests signed, answers read. What is to be done, backends say.
+//! Executes the AWS calls that backends describe: resolves credentials, signs requests and parses
+//! responses.
 
 mod query;
 mod users;
@@ -24,21 +25,21 @@ use self::{
 use super::https::{Reach, request};
 use crate::limits::{AWS_NEW_KEYS_LOOK_MS, OUTSIDE_REQUEST_MS_MAX};
 
-/// Calls AWS.
+/// The AWS client.
 #[derive(Default)]
 pub struct Aws {
-    /// The keys of the node itself, for accounts without any.
+    /// Resolves the node's own AWS credentials, for accounts that have none configured.
     finder: KeyFinder,
 }
 
-/// An account whose keys are known.
+/// An account with its resolved credentials.
 struct Caller<'a> {
     account: &'a AwsAccount,
     keys: AwsKeys,
 }
 
 impl Aws {
-    /// Makes a call.
+    /// Executes a call.
     pub async fn call(&self, call: &AwsCall, deadline: Instant) -> AwsAnswer {
         let done = async {
             match &call.asked {
@@ -59,7 +60,7 @@ impl Aws {
             Ok(values) => AwsAnswer::Done(values),
             Err(Failed::Refused { code, message, .. }) => AwsAnswer::Refused { code, message },
             Err(Failed::Unsent(problem) | Failed::Lost(problem)) => {
-                tracing::warn!(problem, "AWS can't be asked");
+                tracing::warn!(problem, "AWS request failed");
                 AwsAnswer::Unreachable(problem)
             }
         }
@@ -75,7 +76,7 @@ impl Aws {
             None => {
                 let found = timeout_at(deadline, self.finder.find()).await;
                 let late =
-                    |_| Failed::Unsent("the node's own keys aren't found in time".to_owned());
+                    |_| Failed::Unsent("timed out looking up the node's own AWS credentials".to_owned());
                 found.map_err(late)?.map_err(Failed::Unsent)?
             }
         };
@@ -83,7 +84,7 @@ impl Aws {
     }
 }
 
-/// Waits until AWS knows keys that it has just made.
+/// Waits until newly created access keys have propagated within AWS.
 async fn until_known(caller: &Caller<'_>, deadline: Instant) -> Result<AwsValues, Failed> {
     let action = AwsAction::sts("GetCallerIdentity");
     loop {
@@ -98,7 +99,8 @@ async fn until_known(caller: &Caller<'_>, deadline: Instant) -> Result<AwsValues
     }
 }
 
-/// Asks STS whose request this is. It goes to the address that is configured, whatever its signer had in mind.
+/// Sends a client's signed `GetCallerIdentity` request to STS. It always goes to the configured
+/// endpoint, whatever host it was signed for.
 async fn identity(
     sts: &AwsEndpoint,
     signed: &SignedRequest,
@@ -118,7 +120,7 @@ async fn identity(
     read(status, &body)
 }
 
-/// How long one request may take.
+/// Returns the timeout for one request.
 fn wait_until(deadline: Instant) -> Duration {
     let left = deadline.saturating_duration_since(Instant::now());
     left.min(Duration::from_millis(OUTSIDE_REQUEST_MS_MAX))

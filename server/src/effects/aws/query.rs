@@ -1,4 +1,5 @@
-//! Actions of IAM and STS as requests: parameters in a form, answers in XML.
+//! Sends IAM and STS actions with the AWS Query protocol: form-encoded parameters and XML
+//! responses.
 
 use std::time::Duration;
 
@@ -16,13 +17,13 @@ use crate::{
     limits::AWS_RETRY_MS_MIN,
 };
 
-/// Does an action, again if AWS had no time for it.
+/// Executes an action, and retries it if AWS throttles it or its outcome is unknown.
 pub(super) async fn act(
     caller: &Caller<'_>,
     action: &AwsAction,
     deadline: Instant,
 ) -> Result<AwsValues, Failed> {
-    // What makes something would make two.
+    // Repeating a create action whose outcome is unknown could create a duplicate.
     let makes = action.name.starts_with("Create");
     let mut wait = Duration::from_millis(AWS_RETRY_MS_MIN);
     for _ in 0..caller.account.retries_max {

@@ -1,4 +1,4 @@
-//! Where keys are found: each place is played here.
+//! Tests AWS credential lookup and IAM user management against local mock servers.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -31,10 +31,11 @@ async fn found(env: &[(&str, &str)]) -> Result<(String, String, Option<String>),
     Ok((keys.id.clone(), keys.secret.expose().clone(), token))
 }
 
-/// What a service answers to a request.
+/// Returns a mock server's response body for a request.
 type Answering = fn(&str) -> &'static str;
 
-/// A service that answers each request, seen with its headers in lower case, by what `answer` says.
+/// Starts a mock server that passes each request, lowercased, to `respond`. Returns its URL and the
+/// requests received.
 pub(crate) async fn service(answer: Answering) -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = format!("http://{}", listener.local_addr().unwrap());
@@ -109,7 +110,7 @@ async fn a_pod_a_web_identity_and_a_machine_have_keys() {
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file),
     ];
     let pods = finder(&pod);
-    // What lasts isn't asked for again.
+    // Unexpired credentials are cached.
     for _ in 0..2 {
         assert_eq!(pods.find().await.unwrap().id, "A");
     }
@@ -190,7 +191,7 @@ fn ended(at: &str, made_in: &str) -> EndedAwsUser {
     }
 }
 
-/// Planted bug: the account isn't compared. Caught: the second user counted as gone.
+/// Catches a missing account comparison, which would count the second user as deleted.
 #[tokio::test]
 async fn only_its_own_account_knows_that_a_user_is_gone() {
     let (at, _) = service(|request| match request.contains("getcalleridentity") {
@@ -205,7 +206,8 @@ async fn only_its_own_account_knows_that_a_user_is_gone() {
     assert!(problem.contains("account 2"), "{problem}");
 }
 
-/// Planted bug: each refusal is the user's. Caught: they counted against it.
+/// Catches treating every error as specific to the user, which would count as a failed attempt for
+/// it.
 #[tokio::test]
 async fn what_fails_for_all_counts_against_no_user() {
     let answers: [Answering; 3] = [
@@ -222,7 +224,7 @@ async fn what_fails_for_all_counts_against_no_user() {
     assert!(refused[0].is_some());
 }
 
-/// Planted bug: an error of AWS means that nothing was made. Caught: nobody would have ended the user.
+/// Catches assuming that an AWS error means nothing was created, which would leak the user.
 #[tokio::test]
 async fn a_user_may_be_there_after_an_error() {
     let answers: [(Answering, _, _); 2] = [

@@ -1,4 +1,4 @@
-//! Users of IAM: made step by step, and ended with all that they have.
+//! Creates IAM users, and deletes them with everything attached to them.
 
 use futures_util::{StreamExt, stream};
 use tenure_backends::aws::{AwsAction, AwsMaking, EndedAwsUser};
@@ -15,11 +15,11 @@ use crate::{
     limits::{AWS_END_USER_MS_MAX, AWS_USERS_ENDED_AT_ONCE},
 };
 
-/// What a user can have that must go before it: how it is listed, the element with its name, and the action with the
-/// parameter that takes it away.
+/// A kind of resource that must be removed before its user: the list action, the XML element with
+/// the resource's name, the remove action, and that action's parameter.
 type Belonging = (&'static str, &'static str, &'static str, &'static str);
 
-/// Keys first: nobody can use what is left then.
+/// Access keys come first, so that the user's remaining permissions cannot be used.
 const USUAL: [Belonging; 4] = [
     (
         "ListAccessKeys",
@@ -47,7 +47,7 @@ const USUAL: [Belonging; 4] = [
     ),
 ];
 
-/// What a user may have got itself, if its rights go that far.
+/// Resources that a user may have created for itself, if its policies allow that.
 const RARE: [Belonging; 5] = [
     (
         "ListSigningCertificates",
@@ -82,7 +82,8 @@ const RARE: [Belonging; 5] = [
 ];
 
 impl Aws {
-    /// Makes a credential, as long as it is in time. Says also whether something of it is there now.
+    /// Runs the actions that create a credential, as long as `is_in_time` holds. Also returns
+    /// whether any part of the credential now exists.
     pub async fn make(
         &self,
         making: &AwsMaking,
@@ -96,7 +97,7 @@ impl Aws {
         let (mut made, mut last) = (Made::No, None);
         for action in &making.actions {
             if !is_in_time() {
-                let problem = "it took too long".to_owned();
+                let problem = "timed out creating the credential".to_owned();
                 return (MadeCredential::Unreachable(problem), made);
             }
             match act(&caller, action, deadline).await {
@@ -112,25 +113,26 @@ impl Aws {
         let shown = last.as_ref().and_then(making.shown);
         let shown =
             shown.map(|shown| MadeCredential::Done(Some(Zeroizing::new(shown.into_bytes()))));
-        let no_keys = || MadeCredential::Unreachable("the answer holds no keys".to_owned());
+        let no_keys = || MadeCredential::Unreachable("the AWS response contains no access keys".to_owned());
         (shown.unwrap_or_else(no_keys), made)
     }
 
-    /// Ends users, and says of each why it isn't gone, if it isn't.
+    /// Deletes users. Returns one entry per processed user: `None` if it was deleted, or else the
+    /// error.
     ///
     /// # Errors
-    /// AWS wasn't reached, had no time, or doesn't know the keys that are configured.
+    /// AWS is unreachable, throttles the request, or rejects the configured credentials.
     pub async fn end(&self, users: &[EndedAwsUser]) -> Result<Vec<Option<String>>, String> {
         let ended: Vec<_> = users.iter().map(|user| self.end_user(user)).collect();
         let ended = stream::iter(ended).buffered(AWS_USERS_ENDED_AT_ONCE);
         let ended: Vec<_> = ended.collect().await;
         let results = ended.into_iter().map(|ended| match ended {
             Ok(()) => Ok(None),
-            // What isn't the fault of this user must not count against it.
+            // An error that is not specific to this user must not count as its failed attempt.
             Err(failed) if failed.is_of_caller() => Err(failed.into_problem()),
             Err(failed) => Ok(Some(failed.into_problem())),
         });
-        // Those before the first one that wasn't reached are known.
+        // Report only the users before the first account-wide error.
         let mut known = Vec::with_capacity(users.len());
         for result in results {
             match result {
@@ -154,7 +156,8 @@ impl Aws {
     }
 }
 
-/// Refuses to take a user for gone because an account doesn't know it that it was never in.
+/// Checks that the credentials belong to the user's account. A user that is missing from another
+/// account has not been deleted.
 async fn check_account(
     caller: &Caller<'_>,
     user: &EndedAwsUser,
@@ -168,7 +171,8 @@ async fn check_account(
         status: 404,
         code: "OtherAccount".to_owned(),
         message: format!(
-            "the user is in account {}, and the keys that AWS is called with are of another one",
+            "the user is in account {}, but the AWS credentials in use belong to a \
+             different account",
             user.made_in
         ),
     })
@@ -203,7 +207,7 @@ async fn take_away(
     let of_user = |name| AwsAction::iam(name).with("UserName", user.name.clone());
     for &(list, element, remove, parameter) in belongings {
         let found = match act(caller, &of_user(list), deadline).await {
-            // Not every user can log in at the console.
+            // Not every user has a console password.
             Err(failed) if list == "GetLoginProfile" && is_missing(&failed) => continue,
             found => found?,
         };
@@ -213,7 +217,7 @@ async fn take_away(
                 parameter => of_user(remove).with(parameter, name),
             };
             match act(caller, &remove, deadline).await {
-                // Somebody else was quicker.
+                // The resource was removed concurrently.
                 Err(failed) if is_missing(&failed) => {}
                 done => drop(done?),
             }

@@ -1,6 +1,7 @@
-//! Ends credentials in other systems, on the active node. What waits for its end is on disk, in order, so that a system
-//! that is away costs no memory, and the next active node goes on where this one was. Each connection has a task of its
-//! own while there is something to end: none holds up another one.
+//! Revokes credentials in external systems, on the active node. The revocation queue is ordered and
+//! stored on disk, so an outage uses no memory and the next active node continues where this one
+//! stopped. Each connection with pending revocations has its own task, so that one cannot block
+//! another.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,12 +26,12 @@ use crate::{
     state::State,
 };
 
-/// The longest sleep: cluster time may be corrected forwards meanwhile.
+/// The longest sleep. It is short because cluster time can jump forward.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
-/// After how long it looks again for what it was told of.
+/// The delays after which the queue is checked again following a wakeup.
 const LOOKS_AGAIN: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(50)];
 
-/// Ends credentials for one activation; it ends with `end`.
+/// Spawns the revocation worker, which runs until `deactivated` is cancelled.
 pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken) {
     tokio::spawn(async move {
         let mut ender = Ender {
@@ -56,14 +57,15 @@ struct On {
 
 struct Ender {
     on: On,
-    /// Each gives back its connection. They end with this.
+    /// One task per busy connection. Each returns its connection, and is aborted when this is
+    /// dropped.
     tasks: JoinSet<ConnectionKey>,
     busy: Vec<ConnectionKey>,
 }
 
 impl Ender {
     async fn run(&mut self) {
-        // What apply tells of can be read a moment later.
+        // Apply sends its wakeup just before the new rows become readable.
         let mut soon: [Option<Duration>; 2] = [None; 2];
         let mut swept = Instant::now();
         loop {
@@ -74,7 +76,7 @@ impl Ender {
             let next = match self.start_due().await {
                 Ok(next) => next,
                 Err(error) => {
-                    tracing::debug!(reason = error.reason, "credentials are looked for again");
+                    tracing::debug!(reason = error.reason, "failed to scan the revocation queue; retrying");
                     Some(Duration::from_millis(DATABASE_RETRY_MS_MIN))
                 }
             };
@@ -86,7 +88,7 @@ impl Ender {
                 Some(ended) = self.tasks.join_next() => {
                     match ended {
                         Ok(connection) => self.busy.retain(|busy| *busy != connection),
-                        // Nobody knows whose it was.
+                        // The failed task's connection is unknown, so stop them all.
                         Err(_) => self.stop_all().await,
                     }
                 }
@@ -100,7 +102,8 @@ impl Ender {
         self.busy.clear();
     }
 
-    /// Starts a task for each connection with something to end, and says how long there is nothing more.
+    /// Starts a task for each connection with revocations due. Returns the time until more are due,
+    /// if known.
     async fn start_due(&mut self) -> Result<Option<Duration>, Error> {
         let (due, next, closing) = {
             let on = &self.on;
@@ -125,8 +128,8 @@ impl Ender {
     }
 }
 
-/// The connections that aren't busy and have something to end now, as many as there are places; and how long there is
-/// nothing more, if that is known.
+/// Returns the idle connections that have revocations due, up to the number of free slots, and the
+/// time until more are due, if known.
 fn due(
     view: &View<'_>,
     now: UnixMillis,
@@ -168,8 +171,9 @@ fn due(
     Ok((due, next))
 }
 
-/// Gives places to systems that weren't reached the last time, who waits longest first. They take half of the places at
-/// most, each for as long as it takes to see that a system is still away: so the others find one.
+/// Gives slots to connections that were unreachable on their last attempt, longest waiting first.
+/// They get at most half of the slots, because each may hold one until it times out, and healthy
+/// connections must still find a slot.
 fn place_again(
     due: &mut Vec<ConnectionKey>,
     mut again: Vec<(Instant, ConnectionKey)>,
@@ -181,10 +185,10 @@ fn place_again(
     due.extend(again.into_iter().map(|(_, one)| one).take(free.min(room)));
 }
 
-/// What is to be done about some credentials of one connection.
+/// A batch of revocations for one connection.
 #[derive(Default)]
 struct Step {
-    /// Already known: they are gone, or nobody can end them.
+    /// Results that are already known: the credential no longer exists, or cannot be revoked.
     results: Vec<(QueuedCredential, EndResult)>,
     ended: Vec<EndedCredential>,
     queued: Vec<QueuedCredential>,
@@ -192,8 +196,9 @@ struct Step {
 }
 
 impl Step {
-    /// Takes in what a system says of the first credentials that it was to end. The first one that it had no time
-    /// for is returned: the next step begins there, or it would wait until all behind it are gone.
+    /// Records the external system's results, which may cover only the start of the batch. Returns
+    /// the first unprocessed credential. The next batch must start there, or it would wait for all
+    /// later ones.
     fn answered(
         &mut self,
         ended: Vec<Option<String>>,
@@ -210,7 +215,7 @@ impl Step {
 }
 
 impl On {
-    /// Ends what there is to end of a connection, until nothing is left for now, or its system isn't reached.
+    /// Revokes a connection's credentials until none is due or the external system is unreachable.
     async fn end_all(self, connection: ConnectionKey) -> ConnectionKey {
         let mut last = None;
         loop {
@@ -226,7 +231,8 @@ impl On {
         }
     }
 
-    /// Ends some, those first that somebody has revoked. `last` is where the search begins. `false`: there was nothing to do.
+    /// Revokes one batch, explicit revocations first, starting the scan at `last`. Returns `false`
+    /// if nothing was due.
     async fn end_some(
         &self,
         connection: &ConnectionKey,
@@ -249,7 +255,7 @@ impl On {
             if let EndResult::Refused(problem) = result {
                 tracing::warn!(
                     problem,
-                    "another system refuses to end a credential: it is asked again"
+                    "the external system rejected a credential revocation; will retry"
                 );
             }
         }
@@ -306,7 +312,8 @@ impl On {
     }
 }
 
-/// Whether a step about these rows is followed by a rest: there are more of them, and nobody waits for their end.
+/// Returns whether to pause after this batch: it is full, none of it is overdue, and no caller is
+/// waiting for it.
 fn is_paced(rows: &[QueuedCredential], now: UnixMillis) -> bool {
     let can_wait =
         |row: &QueuedCredential| row.stage != Stage::Revoked && pace::has_time(row.at, now);
@@ -384,7 +391,7 @@ mod tests {
         let mut due = vec![connection(250)];
         place_again(&mut due, again.clone(), (0, 0));
         let half = CREDENTIAL_CONNECTIONS_MAX / 2;
-        // Who waits longest is next.
+        // The connection that has waited longest comes first.
         assert_eq!((due.len(), due[1]), (1 + half, connection(199)));
         for (busy, places) in [
             ((half, half), 0),

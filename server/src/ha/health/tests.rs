@@ -1,4 +1,4 @@
-//! Check and Watch, with disks that answer, fail and hang.
+//! Tests of Check and Watch with healthy, failing and hung disks.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use super::*;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Answers as told; counts its questions.
+/// A probe that returns a preset result and counts its calls.
 struct Told {
     asked: AtomicUsize,
     answer: Mutex<Result<(), String>>,
@@ -25,7 +25,7 @@ impl DiskProbe for Told {
     }
 }
 
-/// Hangs until it is let go.
+/// A probe that blocks until it is released.
 struct Hangs(Mutex<Receiver<()>>, AtomicUsize);
 
 impl DiskProbe for Hangs {
@@ -122,7 +122,7 @@ async fn each_service_tells_its_own_thing() {
     assert_eq!(
         check(&health, SERVICE_LIVE).await.unwrap(),
         Serving,
-        "alive while it drains"
+        "the node must stay live while draining"
     );
 }
 
@@ -138,12 +138,12 @@ async fn a_failing_disk_is_told_and_checks_do_not_load_it() {
     }
     assert!(
         disk.asked.load(Ordering::SeqCst) <= 10,
-        "answers are cached"
+        "probe results must be cached"
     );
     *disk.answer.lock().unwrap() = Err("input/output error".into());
     let by = Instant::now() + PATIENCE;
     while check(&health, SERVICE_LIVE).await.unwrap() != ServingStatus::NotServing {
-        assert!(Instant::now() < by, "never told");
+        assert!(Instant::now() < by, "disk failure was never reported");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -163,7 +163,7 @@ async fn a_hanging_disk_is_told_in_time_and_asked_once() {
         took < Duration::from_millis(DISK_PROBE_MS_MAX) + PATIENCE / 2,
         "{took:?}"
     );
-    // While it hangs, the answer is there at once.
+    // While the probe hangs, later checks fail immediately.
     let began = Instant::now();
     assert_eq!(
         check(&health, SERVICE_LIVE).await.unwrap(),
@@ -174,7 +174,7 @@ async fn a_hanging_disk_is_told_in_time_and_asked_once() {
     drop(go);
     let by = Instant::now() + PATIENCE;
     while check(&health, SERVICE_LIVE).await.unwrap() != ServingStatus::Serving {
-        assert!(Instant::now() < by, "never came back");
+        assert!(Instant::now() < by, "disk recovery was never reported");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -189,7 +189,7 @@ async fn watch_of(health: &HealthService, service: &str) -> <HealthService as He
 async fn next(stream: &mut <HealthService as Health>::WatchStream) -> Option<ServingStatus> {
     let next = tokio::time::timeout(PATIENCE, stream.next())
         .await
-        .expect("an event in time");
+        .expect("timed out waiting for a health update");
     next.map(|item| item.unwrap().status())
 }
 
@@ -234,16 +234,16 @@ async fn of_too_many_watches_the_oldest_end() {
         streams.push(watch_of(&health, SERVICE_READY).await);
     }
     let ends = async { while streams[0].next().await.is_some() {} };
-    timeout(PATIENCE, ends).await.expect("the oldest ends");
+    timeout(PATIENCE, ends).await.expect("the oldest watch must be closed");
     for stream in &mut streams[1..] {
         assert!(stream.next().await.is_some_and(|told| told.is_ok()));
         let more = timeout(Duration::from_millis(1), stream.next()).await;
-        assert!(more.is_err(), "a watch has ended: {more:?}");
+        assert!(more.is_err(), "a newer watch was closed: {more:?}");
     }
     drop(streams);
     let by = Instant::now() + PATIENCE;
     while health.watches.taken() > 0 {
-        assert!(Instant::now() < by, "a place never came back");
+        assert!(Instant::now() < by, "a watch slot was never released");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
