@@ -1,5 +1,5 @@
-//! A list that is asked for as a whole: its pages, one after the other, on one pinned state, as one
-//! answer. It is one call: the caller is known and has paid for it.
+//! Assembles an unpaginated list by reading all of its pages from one pinned state. It is a single
+//! call, so the token is identified once and spends one use.
 
 use prost::Message;
 use tenure_core::{
@@ -21,14 +21,14 @@ use crate::{
     limits::{LIST_BYTES_MAX, LIST_PAGES_MAX, LIST_ROWS_MAX},
 };
 
-/// Leaves out of a page what may not be shown.
+/// Removes from a page the names that policies hide.
 pub(super) type Show<'a, C> = dyn Fn(&mut <C as Rpc>::Answer) -> Result<(), Error> + 'a;
 
-/// Plans a call with all its pages, and answers with a window of its list. What may not be shown takes no
-/// place in it: a short one is the last one.
+/// Plans all pages of a list call, and returns the requested window. Hidden names do not count
+/// against the limit, so a short result is always the last one.
 ///
 /// # Errors
-/// The refusal that the caller sees: also when there are too many rows, or it took too long.
+/// The error to return to the caller, including for too many rows or a passed deadline.
 pub(super) fn plan<C: Call>(
     call: &C,
     window: &ListWindow,
@@ -42,7 +42,7 @@ pub(super) fn plan<C: Call>(
     let mut next = call.next_page(&planned.answer);
     let mut rows = 0;
     let mut bytes = shorten(call, window, &mut planned.answer, rows)?;
-    // What is behind the window is dropped now and then, not with each page.
+    // Rows beyond the window are dropped in batches, not after each page.
     let (rows_max, bytes_max) = match window.limit {
         None => (LIST_ROWS_MAX, LIST_BYTES_MAX),
         Some(limit) => {
@@ -77,11 +77,11 @@ pub(super) fn plan<C: Call>(
     Err(too_many())
 }
 
-/// Drops what lies outside of the window, but for the first name behind it, and says how many bytes
-/// are left.
+/// Drops the rows outside the window, except the first one after it. Returns the remaining size in
+/// bytes.
 ///
 /// # Errors
-/// It is still more than a list may have.
+/// The list still exceeds the row or size limit.
 fn shorten<C: Call>(
     call: &C,
     window: &ListWindow,
@@ -101,16 +101,16 @@ fn shorten<C: Call>(
 
 fn too_many() -> Error {
     let message = format!(
-        "a list over HTTP has at most {LIST_ROWS_MAX} names, {LIST_BYTES_MAX} bytes of them, and reads \
-         {} rows at most: ask for parts of it by `after` and `limit`, name a longer prefix, or list in \
-         pages over gRPC",
+        "list is too large: an HTTP list can return at most {LIST_ROWS_MAX} names and \
+         {LIST_BYTES_MAX} bytes, and scan at most {} rows; paginate with `after` and \
+         `limit`, use a longer prefix, or list in pages over gRPC",
         LIST_PAGES_MAX * PAGE_ROWS_MAX
     );
     Error::new(Code::FailedPrecondition, "TOO_MANY_ROWS", message)
 }
 
-/// One more page. It reads the same state, and notes nothing: no write rests on a list, and the
-/// note of a million rows would be large.
+/// Reads one more page from the same state, outside the read set. No write depends on a list, and a
+/// read set of a million rows would be large.
 fn page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
     let view = scope.context.view.again();
     let context = token::Context {
@@ -123,7 +123,8 @@ fn page<C: Call>(call: &C, scope: &Scope<'_>) -> Result<C::Answer, Error> {
         .map(|planned| planned.answer)
 }
 
-/// Other tasks of this thread go on elsewhere while a long list is read.
+/// Runs blocking work, such as reading a long list, while this thread's other tasks move to another
+/// thread.
 pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|handle| handle.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => block_in_place(work),
@@ -150,7 +151,7 @@ mod tests {
     use super::*;
     use crate::pipeline::Access;
 
-    /// Whoever has a token may list these.
+    /// An action that any token is allowed.
     struct ListTests;
 
     impl Action for ListTests {
@@ -159,7 +160,8 @@ mod tests {
         }
     }
 
-    /// A list of this many pages, each a megabyte and a row; of none, one page of far more.
+    /// A list of `count` pages, each one row of 1 MiB. If `count` is 0, a single page that exceeds
+    /// the size limit.
     #[derive(Clone, PartialEq, prost::Message)]
     struct Pages {
         #[prost(uint32, tag = "1")]
@@ -203,7 +205,7 @@ mod tests {
         }
     }
 
-    /// A list of so many names, which come in another order than theirs.
+    /// A list of `count` names, stored out of order.
     #[derive(Clone, PartialEq, prost::Message)]
     struct Names {
         #[prost(uint64, tag = "1")]
@@ -212,7 +214,7 @@ mod tests {
         from: u64,
     }
 
-    /// A prime: the names of a list are all different as long as it doesn't divide their number.
+    /// A prime, so that the generated names are distinct unless it divides their count.
     const STEP: u64 = 1_000_003;
 
     impl Rpc for Names {
@@ -262,7 +264,7 @@ mod tests {
         }
     }
 
-    /// Who goes on behind the last name of a part sees each name once, however many there are.
+    /// Resuming after the last name of each part returns every name once, however long the list is.
     #[test]
     fn a_list_of_any_length_is_read_in_parts() {
         with_scope(|scope| {
@@ -288,7 +290,7 @@ mod tests {
             }
             let wanted = (0..count).map(|n| format!("n{n:07}"));
             assert!(seen.into_iter().eq(wanted));
-            // As a whole, or in parts that are too large, it is refused, and never cut without a word.
+            // An unpaginated list or an oversized part is rejected, never silently truncated.
             for limit in [None, Some(usize::MAX)] {
                 let refused = list(count, None, limit).err().unwrap();
                 assert_eq!(refused.reason, "TOO_MANY_ROWS");
@@ -301,12 +303,12 @@ mod tests {
         });
     }
 
-    /// A part is full as long as names follow that may be shown, however many lie between them that may
-    /// not, and says whether any do.
+    /// A part is filled with visible names, however many hidden ones lie between them, and reports
+    /// whether more follow.
     #[test]
     fn hidden_names_take_no_place_in_a_part() {
         with_scope(|scope| {
-            // One in a thousand, and not the first one.
+            // One name in a thousand is visible, and not the first.
             let show = |answer: &mut v1::ListResponse| {
                 answer.keys.retain(|name| name.ends_with("500"));
                 Ok(())
@@ -332,7 +334,7 @@ mod tests {
         });
     }
 
-    /// Planted bug: a first page of any size. Caught.
+    /// The size limit must also apply to the first page.
     #[test]
     fn a_list_is_bounded_by_its_bytes_too() {
         with_scope(|scope| {
@@ -341,7 +343,7 @@ mod tests {
             let list = |count: u32| listed(&Pages { count }, &all, &|_| Ok(()), scope);
             let whole = list(pages - 1).ok().unwrap();
             assert_eq!(whole.answer.len() >> 20, LIST_BYTES_MAX / (1 << 20) - 1);
-            // The first page is a page, too.
+            // A count of 0 produces one oversized first page.
             for too_many in [pages + 1, 0] {
                 let refused = list(too_many).err().unwrap();
                 assert_eq!(refused.reason, "TOO_MANY_ROWS");
@@ -349,7 +351,7 @@ mod tests {
         });
     }
 
-    /// Plans a list as its caller may see it.
+    /// Authorizes and plans a list.
     fn listed<C: Call>(
         call: &C,
         window: &ListWindow,
@@ -359,7 +361,7 @@ mod tests {
         plan(call, window, show, &call.authorize(scope)?, scope)
     }
 
-    /// Runs a test in the scope of a root token.
+    /// Runs a test with a root token as the caller.
     fn with_scope(test: impl FnOnce(&Scope<'_>)) {
         let mut random = TestRandom::new(1);
         let keyring = Keyring::generate(UnixMillis::new(0), &mut random);

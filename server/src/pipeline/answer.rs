@@ -1,4 +1,4 @@
-//! The answer to a call, whatever its message.
+//! A call's response, with its message type erased.
 
 use std::any::Any;
 
@@ -9,14 +9,14 @@ use zeroize::Zeroizing;
 
 use crate::error::Error;
 
-/// The answer to a call: its message, or the bytes of one that another node made. It has no `Debug`: it may
-/// hold secrets.
+/// A call's response: a message, its encoded bytes, or a wrapping token. It has no `Debug`, because
+/// it may hold secrets.
 pub struct Answer(Form);
 
 enum Form {
     Message(Box<dyn AnyMessage>),
     Encoded(Bytes),
-    /// Where it waits.
+    /// The wrapping token that holds the response.
     Wrapped(Box<v1::WrapInfo>),
 }
 
@@ -31,22 +31,22 @@ impl<M: Message + 'static> AnyMessage for M {
 }
 
 impl Answer {
-    /// An answer that was made here.
+    /// Creates a response from a message.
     pub fn new(message: impl Message + 'static) -> Self {
         Self(Form::Message(Box::new(message)))
     }
 
-    /// One that another node made, or that was kept.
+    /// Creates a response from bytes that came from another node or an idempotency record.
     pub fn encoded(bytes: Bytes) -> Self {
         Self(Form::Encoded(bytes))
     }
 
-    /// One that waits behind a token.
+    /// Creates a wrapped response.
     pub fn wrapped(info: v1::WrapInfo) -> Self {
         Self(Form::Wrapped(Box::new(info)))
     }
 
-    /// Where it waits, if it is wrapped.
+    /// Returns the wrapping token's details, if the response is wrapped.
     pub fn wrap_info(&self) -> Option<&v1::WrapInfo> {
         match &self.0 {
             Form::Wrapped(info) => Some(info),
@@ -54,7 +54,7 @@ impl Answer {
         }
     }
 
-    /// Its bytes; of a wrapped one, those of what tells where it waits.
+    /// Encodes the message, or the `WrapInfo` of a wrapped response.
     pub fn encode(&self) -> Vec<u8> {
         match &self.0 {
             Form::Message(message) => message.encode(),
@@ -63,7 +63,7 @@ impl Answer {
         }
     }
 
-    /// The same bytes, which are wiped when they go.
+    /// Like [`Self::encode`], but a buffer allocated here is zeroized when dropped.
     pub fn into_bytes(self) -> Bytes {
         match self.0 {
             Form::Encoded(bytes) => bytes,
@@ -71,12 +71,12 @@ impl Answer {
         }
     }
 
-    /// Its message.
+    /// Returns the message.
     ///
     /// # Errors
-    /// It is none of this type.
+    /// The response is wrapped, or is not an `M`.
     pub fn into_message<M: Message + Default + 'static>(self) -> Result<M, Error> {
-        let wrong = || Error::internal("an answer is of another type");
+        let wrong = || Error::internal("response has an unexpected message type");
         match self.0 {
             Form::Message(message) => {
                 let message: Box<dyn Any> = message;

@@ -1,4 +1,4 @@
-//! Calls as the pipeline carries them out: without the types of their messages, so that it is compiled once.
+//! Type-erased calls, so that the pipeline is compiled once instead of once per message type.
 
 use bytes::Bytes;
 use prost::Message;
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::error::Error;
 
-/// Puts into the bytes of a planned answer what another system has drawn since.
+/// Adds the secrets that an external system generated to an encoded, planned response.
 pub type Complete = fn(Bytes, Vec<u8>) -> Result<Answer, Error>;
 
 fn complete<C: Call>(planned: Bytes, drawn: Vec<u8>) -> Result<Answer, Error> {
@@ -24,14 +24,14 @@ fn complete<C: Call>(planned: Bytes, drawn: Vec<u8>) -> Result<Answer, Error> {
     Ok(Answer::new(answer))
 }
 
-/// What is known of a call before its message is looked at.
+/// The static properties of a call type.
 #[derive(Clone, Copy, Debug)]
 pub struct CallKind {
-    /// The path of its method.
+    /// The gRPC method path.
     pub method: &'static str,
-    /// Full name of its message.
+    /// The full name of the request message.
     pub message: &'static str,
-    /// Where it is carried out.
+    /// Where the call is executed.
     pub access: Access,
     /// See [`Call::UNAUTHENTICATED`].
     pub unauthenticated: Option<UnauthenticatedEndpoint>,
@@ -42,7 +42,7 @@ pub struct CallKind {
 }
 
 impl CallKind {
-    /// That of a request which is carried out there, and has nothing special.
+    /// Returns the default properties for a request type with this access.
     pub const fn new<R: Rpc>(access: Access) -> Self {
         Self {
             method: R::METHOD,
@@ -55,21 +55,22 @@ impl CallKind {
     }
 }
 
-/// A call as the pipeline carries it out: it knows no type of message.
+/// A call with its message type erased.
 pub trait AnyCall: Send + Sync {
-    /// What it is.
+    /// Returns the call's static properties.
     fn kind(&self) -> CallKind;
-    /// Where rate limits count it: the path that policies are asked about, or empty if it has none.
+    /// Returns the logical path used for policies and rate limits, or an empty string if there is
+    /// none.
     fn path(&self) -> String;
-    /// What it does there, if policies are asked about it.
+    /// Returns the operation that policies must allow, if any.
     fn operation(&self) -> Option<Operation> {
         None
     }
-    /// The message, encoded.
+    /// Encodes the request message.
     fn encode(&self) -> Zeroizing<Vec<u8>>;
-    /// How many bytes that is.
+    /// Returns the encoded size of the request message.
     fn encoded_len(&self) -> usize;
-    /// See [`Call::is_anywhere`].
+    /// See [`Call::runs_on_standby`].
     fn is_anywhere(&self, _context: token::Context<'_>) -> bool {
         false
     }
@@ -81,19 +82,19 @@ pub trait AnyCall: Send + Sync {
     fn data(&self) -> Option<&[u8]> {
         None
     }
-    /// See [`Call::ration`].
+    /// See [`Call::share_charge`].
     fn ration(&self) -> Option<Ration<'_>> {
         None
     }
-    /// Finds out where the call leads and whether its caller may make it.
+    /// Routes the call and checks that the caller is allowed to make it.
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     fn authorize<'a>(&'a self, scope: Scope<'a>) -> Result<Box<dyn Permitted + 'a>, Error>;
     /// See [`Call::still_allowed`].
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     fn still_allowed(&self, scope: Scope<'_>) -> Result<(), Error> {
         self.authorize(scope).map(drop)
     }
@@ -104,7 +105,7 @@ pub trait AnyCall: Send + Sync {
     ) -> Option<Result<Planned<Answer>, Error>> {
         None
     }
-    /// The answer of a call that has planned nothing.
+    /// Returns the default response, for a call that was not planned.
     fn no_answer(&self) -> Answer;
     /// See [`Call::effect`].
     fn effect<'a>(&'a self, _on: &'a EffectContext<'a>) -> Option<Effect<'a, Answer>> {
@@ -116,14 +117,14 @@ pub trait AnyCall: Send + Sync {
     }
 }
 
-/// A call that its caller may make, on the state that this was decided on.
+/// A call that has been authorized, with the state that it was authorized on.
 pub trait Permitted {
-    /// What its policies were asked.
+    /// Returns the path and operation that were authorized.
     fn access(&self) -> RequiredAccess<'_>;
-    /// Plans it.
+    /// Plans the call.
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     fn plan(&self, options: &ListOptions) -> Result<Planned<Answer>, Error>;
 }
 

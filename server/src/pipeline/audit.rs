@@ -1,6 +1,6 @@
-//! The audit of calls. The request is recorded before anything is done for it on this node: before a commit, before
-//! another system is asked, before an effect. What only has to be answered is recorded together with its answer. No
-//! answer is given before it is recorded.
+//! Audits calls. The request is recorded before it has any effect on this node: before a commit, an
+//! external call or a node-local effect. A request without side effects is recorded together with
+//! its response. No response is returned before it is recorded.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -28,10 +28,11 @@ use crate::{
 };
 
 impl Pipeline {
-    /// Records the request of a call, once, however often it is planned. `txn` is what is about to be committed.
+    /// Writes a call's request record, only once however often the call is planned. `txn` is the
+    /// transaction that is about to be committed.
     ///
     /// # Errors
-    /// It can't be recorded: nothing may be done.
+    /// The record cannot be written, so the call must not proceed.
     pub async fn audit_request(
         &self,
         call: &dyn AnyCall,
@@ -50,11 +51,11 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Records the request if what was decided is about to do something: to ask another system, to commit, to act on
-    /// this node, or elsewhere behind its commit. False: it isn't this node that may commit it.
+    /// Writes the request record if the decision leads to an external call, a commit, a node-local
+    /// effect or a follow-up. Returns false if the call needs a commit and this node is not active.
     ///
     /// # Errors
-    /// It can't be recorded: nothing may be done.
+    /// The record cannot be written, so the call must not proceed.
     pub(super) async fn audit_step(
         &self,
         call: &dyn AnyCall,
@@ -78,7 +79,7 @@ impl Pipeline {
         self.audit_request(call, context, txn).await.map(|()| true)
     }
 
-    /// Notes the headers that records show, for a call that another node records.
+    /// Collects the audited headers of a call that will be forwarded.
     pub(super) fn note_headers(&self, context: &Context) {
         if !self.audit.is_on() {
             return;
@@ -99,11 +100,11 @@ impl Pipeline {
         (context.audit).shows_headers(pinned.context(&view, &keys, &bounds, &(), None));
     }
 
-    /// Records what came of a call that this node has answered, and gives it back.
+    /// Writes the response record for a call that this node served, and returns the result.
     ///
     /// # Errors
-    /// The refusal that the caller sees: the call's own, or that its answer can't be recorded. Then what it made
-    /// is ended.
+    /// The call's own error, or that the response could not be recorded. In the latter case, the
+    /// tokens and leases that the call created are revoked.
     pub async fn audit_answer(
         &self,
         call: &dyn AnyCall,
@@ -114,7 +115,7 @@ impl Pipeline {
             return answer;
         }
         let mut noted = context.audit.noted();
-        // Who passed it on asks another node, or tells the client that there is none.
+        // For these errors, the forwarding node tries another node or reports that none is active.
         let nobody = ["NO_ACTIVE_NODE", "SEALED", "NOT_INITIALIZED"];
         let is_nobody = |refusal: &Status| has_reason(refusal, &nobody);
         let is_passed_back =
@@ -134,8 +135,8 @@ impl Pipeline {
             _ => None,
         };
         let error = match &answer {
-            _ if noted.is_elsewhere => Some("this node is not the active one any more: passed on"),
-            // Nothing is there: that is an answer, as with Vault.
+            _ if noted.is_elsewhere => Some("this node is no longer the active node; the request was forwarded"),
+            // As in Vault, a missing secret is not recorded as an error.
             Err(status) if has_reason(status, &["SECRET_NOT_FOUND"]) => None,
             Err(status) => Some(status.message()),
             Ok(_) => None,
@@ -159,14 +160,15 @@ impl Pipeline {
         }
     }
 
-    /// Records what came of a call after its answer was recorded: it was refused after all, or its stream has ended.
+    /// Writes a further response record, for a call that failed after it was audited or whose
+    /// stream has closed.
     pub async fn audit_end(&self, call: &dyn AnyCall, context: &Context, end: Result<(), Status>) {
         context.audit.begins(Made::default());
-        // Nothing can be refused any more.
+        // It is too late to reject the call if this fails.
         let _ = self.audit_answer(call, context, end.map(Answer::new)).await;
     }
 
-    /// An answer as HTTP gives it, if it has such a form.
+    /// Renders a response as HTTP JSON, if it has such a form.
     fn rendered(
         &self,
         call: &dyn AnyCall,
@@ -182,7 +184,7 @@ impl Pipeline {
         Some(rendered.ok()??.json)
     }
 
-    /// Gives the devices what is to be recorded; the rest is to wait for them.
+    /// Queues a record on every device, and returns a future that waits for one of them.
     fn record(
         &self,
         record: Record,
@@ -221,8 +223,9 @@ impl Pipeline {
     }
 }
 
-/// Waits until an answer is written, and if it can't be, ends the tokens and leases of its call in one commit: nobody
-/// is given them. All of it goes on when the caller doesn't wait for it.
+/// Waits for the response record. If it cannot be written, the response is withheld, so the call's
+/// tokens and leases are revoked in one commit. This runs in its own task, so that it completes
+/// even if the caller disconnects.
 async fn written_or_ended(
     state: State,
     written: impl Future<Output = Result<(), Error>> + Send + 'static,
@@ -235,11 +238,13 @@ async fn written_or_ended(
         }
         match end(&state, &made).await {
             Ok(()) => tracing::warn!(
-                "an answer could not be recorded: the tokens and leases that its call made are ended"
+                "failed to audit a response; revoked the tokens and leases that the request \
+                 created"
             ),
             Err(error) => tracing::error!(
                 reason = error.reason,
-                "an answer could not be recorded, and what its call made lives on: nobody has it"
+                "failed to audit a response and to revoke what the request created; it \
+                 remains valid, but was not returned to any client"
             ),
         }
         unwritten
@@ -262,7 +267,7 @@ async fn end(state: &State, made: &Made) -> Result<(), Error> {
     ended.await.map(drop)
 }
 
-/// What a call was asked with: as its client wrote it, or else the fields of its message.
+/// Returns the request data as the client sent it, or else the message's fields as JSON.
 fn data_of<'a>(call: &'a dyn AnyCall, context: &'a Context) -> Option<Cow<'a, str>> {
     let sent = context.raw_parameters.as_ref().map(|sent| &*sent.0);
     match call.data().or(sent) {
@@ -273,10 +278,10 @@ fn data_of<'a>(call: &'a dyn AnyCall, context: &'a Context) -> Option<Cow<'a, st
 }
 
 impl Error {
-    /// The call was carried out before its answer could be recorded.
+    /// Adjusts the error for a call that was executed before its response record failed.
     fn behind_a_record(self) -> Self {
-        let message = "no audit device can be written to: the call may have been applied, and its \
-                       answer is not given";
+        let message = "failed to write to any audit device: the request may have been applied, and \
+             its response is withheld";
         Self {
             message: message.to_owned(),
             applied: Applied::Maybe,

@@ -1,6 +1,6 @@
-//! What a call is: a message that says what it asks of policies, plans what is to be written and what is
-//! answered, and may act on this node once that stands. A plan decides on what its permit shows, and must
-//! never look at anything else.
+//! The [`Call`] trait. A call is a request message that declares the access it needs, plans its
+//! writes and its response, and may have a node-local effect after the commit. A plan must read
+//! state only through its permit.
 
 use futures_util::future::BoxFuture;
 use tenure_backends::question::Answers;
@@ -15,61 +15,62 @@ use tokio::time::Instant;
 use super::{ListWindow, UnauthenticatedEndpoint};
 use crate::{error::Error, instance::Instance, requester::Requester};
 
-/// Where a call is carried out.
+/// Where a call is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// On any unsealed node, on a state that shows every acknowledged write.
+    /// On any unsealed node, against a state that includes every acknowledged write.
     Read,
     /// On the active node.
     Write,
-    /// On the active node, unless it leads to [what any node answers](Call::is_anywhere).
+    /// On the active node, unless its endpoint [runs on standbys](Call::runs_on_standby).
     Routed,
-    /// On this very node, whichever it is: never passed on.
+    /// On the node that received it. It is never forwarded.
     Here,
 }
 
-/// What a call takes of the ration of its caller.
+/// What a call counts as for the key share rate limit.
 #[derive(Clone, Copy)]
 pub enum Ration<'a> {
-    /// It begins what takes shares.
+    /// It starts a rekey or generate-root attempt.
     Attempt,
-    /// It gives this share.
+    /// It submits this key share.
     Share(&'a [u8]),
 }
 
-/// A call of the core, one `impl` in `operations/`.
+/// An API call. Each has one `impl` in `operations/`.
 pub trait Call: Rpc {
-    /// Where it is carried out.
+    /// Where the call is executed.
     const ACCESS: Access;
-    /// What policies are asked about it.
+    /// The action that policies must allow.
     type Action: Action;
 
-    /// What policies are asked. What else is wrong with the message is told to those who may make the call.
+    /// Returns the action to authorize. Other validation belongs in the plan, so that only
+    /// authorized callers see its errors.
     ///
     /// # Errors
-    /// It has no path: a name in it is none.
+    /// A name that forms part of the logical path is invalid.
     fn action(&self) -> Result<Self::Action, Error>;
 
-    /// Where rate limits count a message whose [`action`](Self::action) fails: by a field that can't be read
-    /// nobody gets around them.
+    /// Returns the path used for rate limits if [`action`](Self::action) fails, so that an invalid
+    /// field cannot bypass them.
     fn unread_path(&self) -> &str {
         folder_of(Self::METHOD)
     }
 
-    /// Finds out whether the caller may make the call. Calls on the paths of mounts look there first, where
-    /// they lead.
+    /// Checks that the caller is allowed to make the call. Calls on mount paths override this to
+    /// route the path first.
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     fn authorize<'a>(&self, scope: &Scope<'a>) -> Result<Permit<'a, Self::Action>, Error> {
         Ok(authorize(scope.context, scope.caller, self.action()?)?)
     }
 
-    /// Decides on the state of the permit. Pure but for randomness; may be called again. What has nothing
-    /// to plan is done on the node itself.
+    /// Plans the call on the permit's state. It must be pure apart from randomness, because it may
+    /// run again. A call that has only a node-local effect keeps this default.
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     fn plan(
         &self,
         _permit: &Permit<'_, Self::Action>,
@@ -78,7 +79,7 @@ pub trait Call: Rpc {
         Ok(Planned::answer(Self::Answer::default()))
     }
 
-    /// Plans a call that needs no token, such as a login; `None`: it needs one.
+    /// Plans a call that needs no token, such as a login. Returns `None` if the call needs one.
     fn plan_unauthenticated(
         &self,
         _scope: &UnauthenticatedScope<'_>,
@@ -86,52 +87,55 @@ pub trait Call: Rpc {
         None
     }
 
-    /// Whether any unsealed node answers it, as it would a read.
+    /// Returns whether any unsealed node can serve the call, like a read.
     fn is_anywhere(&self, _context: token::Context<'_>) -> bool {
         false
     }
 
-    /// Whether the caller may still make a call that was carried out before. Errors other than
-    /// PERMISSION_DENIED say nothing about that: the first try has changed the state.
+    /// Checks that the caller is still allowed to make a call that has already been executed. Only
+    /// PERMISSION_DENIED is meaningful: other errors can result from the first attempt's changes.
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     fn still_allowed(&self, scope: &Scope<'_>) -> Result<(), Error> {
         let permit = self.authorize(scope)?;
         self.plan(&permit, scope).map(drop)
     }
 
-    /// The calls that it belongs to, which a listener may take from callers without a token.
+    /// The group of endpoints that the call belongs to, if a listener can allow it without a token.
     const UNAUTHENTICATED: Option<UnauthenticatedEndpoint> = None;
 
-    /// Whether it is answered without a quorum, too, by what this node knew last: its caller's token
-    /// is judged by that state, and the answer says so. For what shows operators why nothing goes on.
+    /// Whether the call is served without a quorum, from this node's last known state. The token is
+    /// validated against that state, and the response says so. This is for calls that operators use
+    /// to diagnose an outage.
     const SHOWS_LAST_STATE: bool = false;
 
-    /// Whether its answer is a page of names and facts, which may be long and holds no secret.
+    /// Whether the response is a page of names and metadata, which may be long and holds no
+    /// secrets.
     const IS_LIST: bool = false;
 
-    /// The id under which a retried call acts once.
+    /// Returns the request ID that makes retries idempotent, or an empty string.
     fn request_id(&self) -> &str {
         ""
     }
 
-    /// What it was asked with, if that is the text of a JSON object: audits show it as such.
+    /// Returns the request data, if it is the text of a JSON object. Audit records include it in
+    /// that form.
     fn data(&self) -> Option<&[u8]> {
         None
     }
 
-    /// Whether it gives a key share, or begins what takes them: that is rationed.
+    /// Returns how the call counts against the key share rate limit, if it does.
     fn ration(&self) -> Option<Ration<'_>> {
         None
     }
 
-    /// What is done on this node once the plan stands; `None`: nothing.
+    /// Returns the node-local effect to run after the plan has committed, if any.
     fn effect<'a>(&'a self, _on: &'a EffectContext<'a>) -> Option<Effect<'a, Self::Answer>> {
         None
     }
 
-    /// Puts into a planned answer what another system has drawn since: the text of a JSON object.
+    /// Adds the secrets that an external system generated, as a JSON object, to a planned response.
     fn complete(_answer: &mut Self::Answer, _drawn: Vec<u8>) {}
 
     /// Plans one page of a list that is requested as a whole. It may skip rows that
@@ -144,34 +148,38 @@ pub trait Call: Rpc {
         self.plan(permit, scope)
     }
 
-    /// The call for the next page, if its answer is one of several.
+    /// Returns the call for the next page, if there is one.
     fn next_page(&self, _answer: &Self::Answer) -> Option<Self> {
         None
     }
 
-    /// Leaves out of a page what a list as a whole doesn't show, and may turn to where it goes on.
+    /// Removes from a page the rows that an unpaginated list omits. May also move the page token
+    /// ahead.
     fn reduce(&self, _page: &mut Self::Answer) {}
 
-    /// Of the answer to a list, keeps the rows in this window. It has a next page if others follow them.
+    /// Keeps only the rows of a list response that are in this window, and sets a page token if
+    /// more follow.
     fn keep(&self, _answer: &mut Self::Answer, _window: &ListWindow) {}
 
-    /// The same call for pages of so many rows at most; `None` if it has none.
+    /// Returns the same call with at most this many rows per page, or `None` if it is not
+    /// paginated.
     fn with_page_size(&self, _rows: u32) -> Option<Self> {
         None
     }
 
-    /// Leaves out of a list the names that may not be shown. False: its rows have none.
+    /// Removes from a list the names that `is_visible` rejects. Returns false if its rows have no
+    /// names.
     fn show(&self, _answer: &mut Self::Answer, _shows: &dyn Fn(&str) -> bool) -> bool {
         false
     }
 
-    /// Adds a page to the answer, and says how many rows it has now.
+    /// Appends a page to the response, and returns the new number of rows.
     fn append(_answer: &mut Self::Answer, _page: Self::Answer) -> usize {
         0
     }
 }
 
-/// The folder in which the calls of a service lie.
+/// Returns the logical path prefix of a method's service.
 fn folder_of(method: &str) -> &'static str {
     match method.split(['.', '/']).nth(3) {
         Some("TokenService") => "auth/token",
@@ -185,27 +193,27 @@ fn folder_of(method: &str) -> &'static str {
     }
 }
 
-/// What a call does on this node, under way, and the answer to that; `None`: the answer of the plan stands.
+/// A call's running node-local effect. It yields the response, or `None` to keep the planned one.
 pub type Effect<'a, A> = BoxFuture<'a, Result<Option<A>, Error>>;
 
-/// On what a call acts, and for whom.
+/// The node that an effect acts on, and its caller.
 pub struct EffectContext<'a> {
     /// This node.
     pub instance: &'a Instance,
-    /// Who asked.
+    /// The caller.
     pub requester: Requester<'a>,
 }
 
-/// What a call is to write, and its answer once that is committed.
+/// A call's planned writes, and the response to return once they are committed.
 pub struct Planned<A> {
-    /// The writes; there may be none.
+    /// The writes, possibly none.
     pub txn: Txn,
-    /// The answer.
+    /// The response.
     pub answer: A,
 }
 
 impl<A> Planned<A> {
-    /// An answer that writes nothing.
+    /// Creates a plan without writes.
     pub fn answer(answer: A) -> Self {
         Self {
             txn: Txn::default(),
@@ -214,36 +222,36 @@ impl<A> Planned<A> {
     }
 }
 
-/// How the answer to a list is given.
+/// Options for a list response.
 #[derive(Clone, Debug, Default)]
 pub struct ListOptions {
-    /// All pages as one answer: one use of the token, and one state.
+    /// Return all pages as one response, from one state and for one use of the token.
     pub all_pages: bool,
-    /// What of the list is asked for, by its names. Of a single page: where a policy allows fewer names at
-    /// once, it is shorter, and not refused.
+    /// The requested range of names. Unless `all_pages` is set, a limit above a policy's maximum is
+    /// lowered instead of denied.
     pub window: ListWindow,
 }
 
-/// The state that a call is judged by, and its caller.
+/// The state that a call is authorized and planned on, and its caller.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
-    /// State, revocations, bounds and time.
+    /// The state, revocations, TTL limits and cluster time.
     pub context: token::Context<'a>,
-    /// Whose call it is.
+    /// The authenticated caller.
     pub caller: &'a Caller,
-    /// Until when the caller waits.
+    /// The request's deadline.
     pub deadline: Instant,
-    /// What was asked outside of the state.
+    /// The results of external calls so far.
     pub answers: &'a Answers,
 }
 
-/// The state that a call without a token is judged by.
+/// The state that a call without a token is planned on.
 #[derive(Clone, Copy)]
 pub struct UnauthenticatedScope<'a> {
-    /// State, revocations, bounds and time.
+    /// The state, revocations, TTL limits and cluster time.
     pub context: token::Context<'a>,
-    /// The token that was shown, if one was. Nobody has looked at it.
+    /// The token that the client presented, if any. It has not been validated.
     pub token: Option<&'a TokenId>,
-    /// What was asked outside of the state.
+    /// The results of external calls so far.
     pub answers: &'a Answers,
 }

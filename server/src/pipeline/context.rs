@@ -1,4 +1,5 @@
-//! Who calls, from where, and until when. Identity is the token alone.
+//! The context of a request: its token, origin, deadline and options. The token is the caller's
+//! only identity.
 
 use std::net::IpAddr;
 
@@ -11,49 +12,50 @@ use tonic::{Request, metadata::MetadataMap};
 use super::{ListOptions, RawParameters, UnauthenticatedEndpoint, Wrap};
 use crate::{audit::CallRecord, config::UnauthenticatedAccess, error::Error, seal::address_of};
 
-/// By this a client says, with "false", that it doesn't want to wait for an active node.
+/// A client sets this header to "false" to fail immediately when there is no active node.
 const WAIT_FOR_READY: &str = "x-tenure-wait-for-ready";
 
-/// What a call carries beside its message.
+/// Everything that a request carries besides its message.
 pub struct Context {
     token: Option<TokenId>,
-    /// Until when the caller waits.
+    /// The request's deadline.
     pub deadline: Instant,
-    /// Address and port of the caller, also where a standby passed the call on: for the audit, and
-    /// for tokens that are bound to networks.
+    /// The client's address and port, even if a standby forwarded the request. Used for auditing
+    /// and for CIDR-bound tokens.
     pub remote: String,
-    /// Id of the request, as it is in the logs.
+    /// The request ID, as it appears in logs.
     pub trace_id: String,
-    /// Whether a standby passed it on: then it isn't passed on again.
+    /// Whether a standby forwarded the request. It is never forwarded a second time.
     pub forwarded: bool,
-    /// Calls that the listener takes from callers without a token, too.
+    /// The endpoints that the listener allows without a token.
     pub unauthenticated_access: UnauthenticatedAccess,
-    /// How it is to be served.
+    /// Options for serving the request.
     pub options: CallOptions,
-    /// What it was made of, where the client spelled it otherwise than the message.
+    /// The parameters as an HTTP client sent them, which may be spelled differently from the
+    /// message.
     pub raw_parameters: Option<RawParameters>,
-    /// Whether it waits here while there is no active node.
+    /// Whether the request waits on this node while there is no active node.
     pub waits: bool,
-    /// How the answer is to be wrapped, if it is.
+    /// The response wrapping settings, if requested.
     pub wrap: Option<Wrap>,
-    /// What is known of the call, for its records.
+    /// Collects the details for the request's audit records.
     pub audit: CallRecord,
 }
 
-/// How a call is to be served, beside what it says.
+/// Options for serving a call that are not part of its message.
 #[derive(Clone, Debug, Default)]
 pub struct CallOptions {
-    /// How a list is given.
+    /// Options for a list response.
     pub list: ListOptions,
-    /// By this node or not at all: a standby that would have to pass it on refuses.
+    /// Reject the call on a standby instead of forwarding it.
     pub no_forwarding: bool,
 }
 
 impl Context {
-    /// Reads what a client's request carries.
+    /// Builds the context from a client's request.
     ///
     /// # Errors
-    /// A token that can't be one, or a time to live for wrapping that is none.
+    /// The token or the wrapping TTL is malformed.
     pub fn of<T>(request: &Request<T>, options: CallOptions) -> Result<Self, Error> {
         let extensions = request.extensions();
         let remote = request
@@ -64,7 +66,7 @@ impl Context {
             .map_or_else(String::new, ToString::to_string);
         Ok(Self {
             token: token_of(request.metadata())?,
-            // The edge gives every request one.
+            // The listener sets a deadline on every request.
             deadline: extensions
                 .get::<Deadline>()
                 .map_or_else(Instant::now, |deadline| deadline.0),
@@ -80,10 +82,10 @@ impl Context {
         })
     }
 
-    /// What a standby passed on. How the answer is to be wrapped, its caller adds.
+    /// Builds the context of a request that a standby forwarded. The caller sets `wrap` afterwards.
     ///
     /// # Errors
-    /// A token that can't be one.
+    /// The token is malformed.
     pub fn forwarded(
         token: &[u8],
         remote: String,
@@ -106,7 +108,7 @@ impl Context {
             trace_id,
             forwarded: true,
             options,
-            // Who passed it on does.
+            // The forwarding node does the waiting.
             waits: false,
             wrap: None,
             unauthenticated_access,
@@ -115,20 +117,20 @@ impl Context {
         })
     }
 
-    /// The caller's token.
+    /// Returns the caller's token.
     ///
     /// # Errors
-    /// None was shown.
+    /// The request has no token.
     pub fn token(&self) -> Result<&TokenId, Error> {
         self.token.as_ref().ok_or_else(Error::invalid_token)
     }
 
-    /// Where the caller calls from: what its token may be bound to. `None` for what isn't an address.
+    /// Returns the client's IP address, for CIDR-bound tokens, or `None` if it has none.
     pub fn address(&self) -> Option<IpAddr> {
         address_of(&self.remote)
     }
 
-    /// Whether a call of this kind needs no token here.
+    /// Returns whether the listener allows this endpoint without a token.
     pub fn allows_unauthenticated(&self, unauthenticated: Option<UnauthenticatedEndpoint>) -> bool {
         match unauthenticated {
             None => false,
@@ -139,7 +141,7 @@ impl Context {
         }
     }
 
-    /// The token as it is passed on; empty when none was shown.
+    /// Returns the token for forwarding, or empty bytes if there is none.
     pub fn token_bytes(&self) -> Bytes {
         self.token.as_ref().map_or_else(Bytes::new, |token| {
             Bytes::copy_from_slice(token.expose().as_bytes())
@@ -147,19 +149,19 @@ impl Context {
     }
 }
 
-/// Clients that know other nodes ask them instead of waiting here: this one may be cut off from the
-/// others.
+/// Returns whether the request should wait for an active node. Clients that know other nodes opt
+/// out and try those, because this node may be partitioned.
 fn waits(metadata: &MetadataMap) -> bool {
     let said = metadata.get(WAIT_FOR_READY);
     said.is_none_or(|said| said.as_bytes() != b"false")
 }
 
-/// `x-vault-token`, or `authorization: Bearer …`. Any scheme but Bearer is no token.
+/// Reads the token from `x-vault-token` or `authorization: Bearer …`. Other schemes are ignored.
 fn token_of(metadata: &MetadataMap) -> Result<Option<TokenId>, Error> {
     let text = |key| metadata.get(key).map(|value| value.to_str());
     if let Some(value) = text("x-vault-token") {
         let value = value.map_err(|_| Error::invalid_token())?;
-        // Clients that have none send it empty.
+        // Clients without a token send an empty header.
         if !value.is_empty() {
             return parse(value.trim()).map(Some);
         }

@@ -1,5 +1,5 @@
-//! From a pinned state to a decision: whose token it is, whether it may, what the call plans, what its use
-//! costs. Nothing is written here, and nothing waits.
+//! Decides a call on one pinned state: identifies the token, authorizes and plans the call, and
+//! spends a token use. Nothing here writes or waits.
 
 use tenure_backends::question::Answers;
 use tenure_core::{
@@ -23,19 +23,19 @@ use crate::{
     state::{Pinned, Unsealed},
 };
 
-/// What one look at a pinned state led to.
+/// The result of planning a call on one pinned state.
 pub(super) enum Decision {
-    /// The call belongs on the active node.
+    /// The call must run on the active node.
     Elsewhere,
-    /// Something is to be written; then this is the answer, which may be a refusal that has
-    /// cost a use.
+    /// A transaction to commit, and the result to return afterwards. The result can be an error
+    /// that still spends a token use.
     Commit(Reads, Txn, Result<Answer, Error>),
-    /// Nothing is to be written.
+    /// A result that needs no commit.
     Answer(Result<Answer, Error>),
 }
 
 impl Pipeline {
-    /// identify → route → authorize → plan, on one state.
+    /// Identifies the caller, then routes, authorizes and plans the call, all on one state.
     pub(super) fn decide(
         &self,
         call: &dyn AnyCall,
@@ -74,7 +74,7 @@ impl Pipeline {
             if is_audited {
                 context.audit.set_unauthenticated(Operation::Update);
             }
-            // A wrapping token that pays for nothing could keep another one alive for ever.
+            // Otherwise a wrapping token could keep creating new ones, without ever being spent.
             let reads = call.kind().access == Access::Read && context.wrap.is_some();
             let planned = match reads {
                 true => Err(not_wrapped()),
@@ -104,7 +104,7 @@ impl Pipeline {
         if !self.state.node.is_active() {
             return Ok(Decision::Elsewhere);
         }
-        // Served or refused, it has cost a use: both are one transaction.
+        // The call spends a use whether it succeeds or fails, in the same transaction.
         let spend = token::spend_use(judged_by, &caller, &mut SystemRandom)?;
         let mut txn = spend.txn;
         let scope = Scope {
@@ -119,7 +119,8 @@ impl Pipeline {
         Ok(Decision::Commit(view.into_reads(), txn, answer))
     }
 
-    /// Authorizes and plans a call of a caller that is known, and keeps its answer under its request id.
+    /// Authorizes and plans the call of an identified caller. If the call has a request ID, replays
+    /// or writes its idempotency record.
     fn plan(
         &self,
         call: &dyn AnyCall,
@@ -134,7 +135,7 @@ impl Pipeline {
                 (context.audit).judged(scope.context, scope.caller, access);
             }
             let planned = permitted?.plan(&context.options.list)?;
-            // What isn't known yet is wrapped when it is.
+            // An incomplete response is wrapped later, when it is complete.
             match scope.answers.is_completed_later() {
                 true => Ok(planned),
                 false => self.wrap(call, context, scope.context, planned),
@@ -144,9 +145,9 @@ impl Pipeline {
             return plan();
         };
         if let Some(kept) = key.answer(view, now)? {
-            // Who may not do it any more is not told what came of it.
+            // A caller that has lost permission must not receive the saved response.
             let still_allowed = call.still_allowed(scope);
-            // It is done already.
+            // The original request has already run the follow-up.
             scope.answers.take_follow_up();
             return match still_allowed {
                 Err(error) if error.code == Code::PermissionDenied => Err(error),
@@ -157,10 +158,11 @@ impl Pipeline {
         if !planned.txn.is_empty() {
             let answer = RecordedAnswer {
                 bytes: Secret::new(planned.answer.encode()),
-                // Whoever asks for a wrapped answer isn't always given one: some calls answer nothing.
+                // Requesting wrapping does not guarantee it, because some calls have an empty
+                // response.
                 wrapped: planned.answer.wrap_info().is_some(),
             };
-            // Of what is made in another system, nobody is told before it is there.
+            // The record stays pending until the external system has created the credential.
             let until = now.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
             let pending = PendingRequest::new(key.clone(), answer.clone(), until);
             match (scope.answers).keep_later(|| pending.clone()) {
@@ -172,22 +174,22 @@ impl Pipeline {
     }
 }
 
-/// By what the answer to a call is found again, if it has a request id.
+/// Returns the key of the call's idempotency record, if it has a request ID.
 fn request_key(call: &dyn AnyCall, scope: &Scope<'_>) -> Result<Option<RequestKey>, Error> {
     let id = call.request_id();
     if id.is_empty() {
         return Ok(None);
     }
     let entry = scope.caller.entry();
-    // A token that was made anew under the id of an old one is another caller.
+    // A new token that reuses an old token's ID is a different caller.
     let created = entry.created_revision().to_be_bytes();
-    // Wrapped it is another request, which is answered otherwise.
+    // The same request with wrapping has a different response, so it gets a different key.
     let wrap_ttl = scope
         .context
         .wrap_ttl
         .map(|ttl| ttl.as_seconds().to_be_bytes());
     let wrap_ttl = wrap_ttl.as_ref().map_or(&[][..], |ttl| &ttl[..]);
-    // It may hold secrets: the parts are put together in one piece, and wiped.
+    // The request may hold secrets, so concatenate it in one allocation that is zeroized.
     let body = Zeroizing::new([&*call.encode(), &created[..], wrap_ttl].concat());
     let method = call.kind().method;
     let key = RequestKey::new(scope.context.view, entry.hash(), id, method, &body)?;

@@ -1,5 +1,6 @@
-//! What a call has to know and the state doesn't hold: arithmetic in bounded pools, fair by address, one for what is
-//! slow and one for short pieces, and the answers of other systems. No state is pinned meanwhile.
+//! Executes the work that a call needs outside the state: calls to external systems, and CPU-heavy
+//! computations. Computations run in two bounded pools, one for slow and one for short work, shared
+//! fairly between client addresses. No state is pinned meanwhile.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,22 +30,22 @@ use crate::{
     state::State,
 };
 
-/// Who answers the questions of one node.
+/// Executes a node's external calls and computations.
 pub struct ExternalWork {
     slow: Pool,
-    /// Whoever uses a key for a millisecond doesn't wait behind the passwords of others.
+    /// A separate pool, so that a millisecond key operation does not wait behind password hashing.
     short: Pool,
     began: Instant,
-    /// Logins that this node has refused.
+    /// The failed logins that this node has counted.
     pub(super) failed_logins: Arc<FailedLogins>,
-    /// What is made in other systems, and ended there.
+    /// Creates and revokes credentials in external systems.
     pub(super) credentials: Arc<Credentials>,
 }
 
 struct Pool {
-    /// Those who compute now: half of the processors at most, so that raft has the others.
+    /// Limits running computations to half of the CPUs, which leaves the rest for Raft.
     workers: Arc<Semaphore>,
-    /// Those who compute or wait for it.
+    /// Slots for running and waiting computations.
     waiting: Places<Network>,
 }
 
@@ -59,7 +60,7 @@ impl Pool {
 }
 
 impl ExternalWork {
-    /// Nobody has asked anything yet.
+    /// Creates the executor, with idle pools.
     pub fn new(credentials: Arc<Credentials>) -> Self {
         Self {
             slow: Pool::new(COMPUTATIONS_WAITING_MAX),
@@ -70,15 +71,16 @@ impl ExternalWork {
         }
     }
 
-    /// What a call begins with.
+    /// Returns an empty set of external results for a new call.
     pub fn answers(&self) -> Answers {
         Answers::new(Arc::clone(&self.failed_logins))
     }
 
-    /// Finds the answer to a question of this caller, who may claim so much of the places.
+    /// Executes an external call. `claim` determines which of the pool's slots the caller may use.
     ///
     /// # Errors
-    /// Too many wait already, or the deadline passed. That another system says no, or nothing, is an answer.
+    /// Too many computations are waiting, or the deadline has passed. A rejection or timeout from
+    /// an external system is a result, not an error.
     pub async fn answer(
         &self,
         state: &State,
@@ -112,7 +114,7 @@ impl ExternalWork {
         }
     }
 
-    /// Works on the inputs one after the other. Others take their turn in between.
+    /// Processes the inputs in sequence, releasing the worker to other callers in between.
     async fn compute(
         &self,
         pool: &Pool,
@@ -122,7 +124,7 @@ impl ExternalWork {
         context: &Context,
     ) -> Result<Vec<Output>, Error> {
         let client = Network::of(context.address());
-        // Whoever sends many calls at once displaces their own, and not those of others.
+        // A client that sends many calls at once evicts its own calls, not those of others.
         let waiting = Arc::new(Waiting::since(self.began));
         let holder = Arc::clone(&waiting) as Arc<dyn Preemptible>;
         let place = pool.waiting.take_preemptible(client, claim, holder);
@@ -135,7 +137,8 @@ impl ExternalWork {
                 () = waiting.gone.cancelled() => return Err(overloaded()),
             };
             let worker = worker.map_err(|_| Error::stopping())?;
-            // Who goes away doesn't free the processor.
+            // The computation continues if the caller disconnects, so it must keep the slot and the
+            // worker.
             let held = (Arc::clone(&place), worker);
             outputs.push(compute_aside(work, input, held).await?);
         }
@@ -143,7 +146,7 @@ impl ExternalWork {
     }
 }
 
-/// Computes on a thread of its own, on which nobody else waits. What is held is let go at the end.
+/// Runs a computation on the blocking thread pool. `held` is dropped when it finishes.
 pub(crate) async fn compute_aside(
     work: Work,
     input: Zeroizing<Vec<u8>>,
@@ -155,22 +158,24 @@ pub(crate) async fn compute_aside(
     });
     computed
         .await
-        .map_err(|_| Error::internal("a computation broke off"))
+        .map_err(|_| Error::internal("computation failed unexpectedly"))
 }
 
-/// Longer than any node runs.
+/// Longer than any node's uptime.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
-/// Somebody who waits for a worker. The first to come is served next, so the last one gives way.
+/// A call that is waiting for a worker. Calls are served in arrival order, so the newest one is
+/// evicted first.
 struct Waiting {
     priority: PreemptionPriority,
     gone: CancellationToken,
 }
 
 impl Waiting {
-    /// Comes now, on a node that began then.
+    /// Creates a waiter that arrives now, on a node that started at `started`.
     fn since(began: Instant) -> Self {
-        // Places take the earliest away: time runs backwards here.
+        // The limiter evicts the earliest timestamp, so mirror the time to make the newest the
+        // earliest.
         let since = began + FOREVER.saturating_sub(began.elapsed());
         Self {
             priority: PreemptionPriority { level: 0, since },
@@ -190,6 +195,6 @@ impl Preemptible for Waiting {
 }
 
 fn overloaded() -> Error {
-    let message = "too many logins and keys are being computed: try again a little later";
+    let message = "too many login and key computations are in progress; try again later";
     Error::new(Code::ResourceExhausted, "OVERLOADED", message)
 }

@@ -1,5 +1,6 @@
-//! What a call does in other systems once its transaction stands: a credential is made there, or one that was ended has
-//! to be gone. Making one is a task of its own: a caller who goes away changes nothing of how it ends.
+//! The work that a call does in external systems after its transaction has committed, such as
+//! creating a credential or waiting for its revocation. Creation runs in its own task, so that it
+//! completes even if the caller disconnects.
 
 use std::{
     sync::{
@@ -39,11 +40,12 @@ use crate::{
     state::State,
 };
 
-/// How often somebody who waits looks by themselves: leases under a prefix are cleared away step by step.
+/// The polling interval while waiting for revocations. Polling is needed because leases under a
+/// prefix are cleaned up in steps.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Pipeline {
-    /// Does what follows the transaction of a call, and gives the answer, which comes after it.
+    /// Runs a call's follow-up, and then returns its response.
     pub(super) async fn follow_up(
         &self,
         follow_up: FollowUp,
@@ -73,7 +75,7 @@ impl Pipeline {
                 match (planned, completed) {
                     (_, Some(completed)) => Answer::recorded(&completed),
                     (Some(planned), None) => Ok(planned),
-                    (None, None) => Err(Error::internal("an answer was never completed")),
+                    (None, None) => Err(Error::internal("the response was never completed")),
                 }
             }
             FollowUp::Rotate(rotation) => {
@@ -97,7 +99,7 @@ impl Pipeline {
                     tokio::spawn(async move { periodic::now(&state, &credentials, mount).await });
                 let margin = Duration::from_millis(ACTIVE_ANSWER_MS_MAX);
                 let until = context.deadline.checked_sub(margin);
-                // The transaction stands, whatever becomes of this.
+                // The transaction has committed, whatever the result of this task.
                 let _ = timeout_at(until.unwrap_or(context.deadline), work).await;
                 Ok(answer)
             }
@@ -109,16 +111,16 @@ impl Pipeline {
     }
 }
 
-/// A credential that is being made.
+/// The creation of one external credential.
 struct Issuing {
     state: State,
     credentials: Arc<Credentials>,
     issue: Issue,
-    /// The answer, if it isn't whole before the credential is there.
+    /// The response, if it can only be completed once the credential exists.
     late: Option<LateAnswer>,
 }
 
-/// The completed answer, if there was something to complete.
+/// The completed response, if it had to be completed.
 type Outcome = Result<Option<RecordedAnswer>, Error>;
 
 impl Issuing {
@@ -129,7 +131,7 @@ impl Issuing {
         };
         let latest = self.issue.began.get() + begin_ms_max;
         let node = &self.state.node;
-        // The next active node may take it for lost later on.
+        // After this time, the next active node may treat the attempt as abandoned.
         let is_in_time = || node.is_active() && node.cluster_time_ms() <= latest;
         let deadline = Instant::now() + Duration::from_millis(DATABASE_STATEMENT_MS_MAX + 2_000);
         let (making, lease) = (&self.issue.making, &self.issue.lease);
@@ -137,7 +139,7 @@ impl Issuing {
             self.credentials
                 .make((making, lease, node.cluster_id()), &is_in_time, deadline);
         let (answer, made) = making.await;
-        // With a request id the answer can still be asked for.
+        // With a request ID, a caller that has disconnected can still fetch the response.
         let is_wanted = !caller.is_closed() || self.issue.request.is_some();
         let outcome = match answer {
             MadeCredential::Done(drawn) if is_wanted => self.confirm(drawn).await,
@@ -147,24 +149,24 @@ impl Issuing {
             }
             MadeCredential::Refused(problem) => {
                 self.abandon(made).await;
-                let message = format!("the other system refuses: {problem}");
+                let message = format!("the external system rejected the request: {problem}");
                 let code = Code::FailedPrecondition;
                 Err(Error::new(code, "SYSTEM_REFUSED", message))
             }
             MadeCredential::Unreachable(problem) => {
                 self.abandon(made).await;
-                let message = format!("the other system can't be reached: {problem}");
+                let message = format!("failed to reach the external system: {problem}");
                 Err(Error::new(Code::Unavailable, "SYSTEM_UNREACHABLE", message))
             }
         };
         let is_made = outcome.is_ok();
         if caller.send(outcome).is_err() && is_made && self.issue.request.is_none() {
-            // Nobody knows of it, and nobody ever will.
+            // The caller is gone and cannot fetch the response, so revoke the credential.
             self.abandon(Made::Yes).await;
         }
     }
 
-    /// Gives the lease its life, and keeps the answer under the request id.
+    /// Extends the lease to its full TTL, and saves the response under the request ID.
     async fn confirm(&self, drawn: Option<Zeroizing<Vec<u8>>>) -> Outcome {
         let (issue, lives) = (&self.issue, AtomicBool::new(false));
         let completed = Mutex::new(None);
@@ -200,13 +202,14 @@ impl Issuing {
                 .unwrap_or_else(PoisonError::into_inner)),
             false => {
                 let message =
-                    "the token or the mount ended while the credential was made: it is ended, too";
+                    "the token became invalid or the mount was removed while the credential \
+                     was being created; the credential is being revoked";
                 Err(Error::new(Code::Aborted, "LEASE_ENDED", message))
             }
         }
     }
 
-    /// Ends the lease now. Where that fails, it ends by itself soon.
+    /// Revokes the lease now. If that fails, the lease expires soon anyway.
     async fn abandon(&self, made: Made) {
         let issue = &self.issue;
         let abandon: Rule<'_> = &|context, random| {
@@ -219,13 +222,13 @@ impl Issuing {
         if let Err(error) = commit(&self.state, abandon).await {
             tracing::debug!(
                 reason = error.reason,
-                "a credential that nobody gets ends by itself"
+                "failed to revoke an undelivered credential; it will expire shortly"
             );
         }
     }
 }
 
-/// Waits until credentials are gone in their systems, for a bounded time.
+/// Waits, for a bounded time, until credentials have been revoked in their external systems.
 async fn wait_for_end(
     state: &State,
     credentials: &Credentials,
@@ -257,7 +260,7 @@ async fn wait_for_end(
             && let EndOf::Prefix(prefix, _) = &end.of
             && (problem.is_some() || is_late)
         {
-            tracing::warn!("credentials in another system are let go of: nobody ends them there");
+            tracing::warn!("force-revoking leases: their credentials may remain in the external system");
             let let_go: Rule<'_> =
                 &|context, _| Ok(credential::let_go(context, prefix, CLEANUP_ROWS_MAX)?);
             if commit(state, let_go).await? {
@@ -266,7 +269,7 @@ async fn wait_for_end(
         }
         let why = match (problem, is_late) {
             (Some(problem), _) => problem,
-            (None, true) => "it takes longer".to_owned(),
+            (None, true) => "timed out waiting".to_owned(),
             (None, false) => {
                 let next = (Instant::now() + LOOK_EVERY).min(until);
                 let _ = timeout_at(next, progress.changed()).await;
@@ -274,8 +277,9 @@ async fn wait_for_end(
             }
         };
         let message = format!(
-            "the leases have ended, but what was on them in another system isn't gone yet ({why}): that goes on, and \
-             revoke-force lets go of it"
+            "the leases are revoked, but their credentials have not been removed from the \
+             external system yet ({why}); removal will be retried, or use revoke-force to \
+             abandon them"
         );
         let reason = "CREDENTIAL_NOT_ENDED";
         return Err(Error {
@@ -285,7 +289,7 @@ async fn wait_for_end(
     }
 }
 
-/// What is left of an end that is waited for, and when that is so.
+/// Returns the current cluster time, and the revocations that are still pending, if any.
 async fn look(
     state: &State,
     end: &EndOf,

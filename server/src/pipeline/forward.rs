@@ -1,8 +1,8 @@
-//! Passing a call on to the active node, as a typed message on the peer port, once
-//! (hop ≤ 1). The token in it is the caller's only identity.
+//! Forwards a call to the active node, as a typed message on the peer port. A call is forwarded at
+//! most one hop, and its token is the caller's only identity.
 //!
-//! **Invariant:** a write is sent at most once. If the answer is lost, the caller is told
-//! that it may have been applied.
+//! **Invariant:** a write is sent at most once. If the response is lost, the caller is told that
+//! the write may have been applied.
 
 use std::{error::Error as _, time::Duration};
 
@@ -27,17 +27,17 @@ use tonic_types::StatusExt;
 use super::{Access, Answer, CallKind, Context};
 use crate::{error::Error, limits::FORWARD_GRACE_MS};
 
-/// Sends a call to the leader and gives back its answer.
+/// Sends a call to the leader and returns its response.
 ///
 /// # Errors
-/// The leader's own error, or UNAVAILABLE with whether the call may have been applied.
+/// The leader's error, or UNAVAILABLE with whether the call may have been applied.
 pub async fn send(
     node: &Node,
     kind: CallKind,
     body: Bytes,
     context: &Context,
 ) -> Result<Answer, Status> {
-    // Reading a secret may make one, such as the user of a database.
+    // Reading a secret can create one, such as a database user.
     let access = match kind.method == <v1::ReadRequest as Rpc>::METHOD {
         true => Access::Write,
         false => kind.access,
@@ -60,11 +60,11 @@ pub async fn send(
             let answer = answer.into_inner();
             Ok(Answer::of(answer.body, answer.wrap_info)?)
         }
-        // It leads and isn't open (yet, or any more): nobody is active.
+        // The leader is sealed or not initialized, so there is no active node.
         Ok(Err(status)) if has_reason(&status, &["SEALED", "NOT_INITIALIZED"]) => {
             Err(Error::no_active_node().into())
         }
-        // The leader decided: its word stands. Without details it was the transport's.
+        // A status with details is the leader's own error. One without comes from the transport.
         Ok(Err(status)) if !status.details().is_empty() => Err(status),
         Ok(Err(status)) if never_sent(&status) => Err(Error::no_active_node().into()),
         Ok(Err(status)) => Err(lost(access, &status)),
@@ -89,10 +89,10 @@ async fn leader_gone(node: &Node, leadership: Leadership) {
     }
 }
 
-/// A connection to the leader, and a call as it is passed on.
+/// Returns a channel to the leader, and the call in its forwarded form.
 ///
 /// # Errors
-/// There is no other node to pass it on to.
+/// No other node is known to be the leader.
 pub fn to_leader(
     node: &Node,
     method: &'static str,
@@ -109,7 +109,8 @@ pub fn to_leader(
         .map_err(|_| Status::from(Error::no_active_node()))?;
     let left = context.deadline.saturating_duration_since(Instant::now());
     let call = ForwardRequest {
-        // A node that knows nothing of wrapping refuses it by this, and gives no bare answer.
+        // A higher format makes a node without wrapping support reject the call, instead of
+        // returning an unwrapped response.
         format: FORMAT + u32::from(context.wrap.is_some()),
         method: method.to_owned(),
         body,
@@ -152,19 +153,19 @@ pub fn to_leader(
     Ok((channel, call))
 }
 
-/// Whether a call was refused because no node is active: then nothing was begun.
+/// Returns whether a call failed because no node is active, in which case it was not started.
 pub fn found_nobody(refusal: &Status) -> bool {
     has_reason(refusal, &["NO_ACTIVE_NODE"])
 }
 
-/// Whether a refusal has one of these reasons.
+/// Returns whether a status has one of these reasons.
 pub fn has_reason(status: &Status, reasons: &[&str]) -> bool {
     let info = status.get_details_error_info();
     info.is_some_and(|info| reasons.contains(&info.reason.as_str()))
 }
 
-/// Whether the transport says that the call did not leave this node: there was no
-/// connection, or it ended before it took the call.
+/// Returns whether the transport error shows that the call never left this node: connecting failed,
+/// or the connection closed before it accepted the call.
 pub fn never_sent(status: &Status) -> bool {
     let mut source = status.source();
     while let Some(error) = source {
@@ -186,8 +187,8 @@ fn maybe(access: Access) -> Applied {
     }
 }
 
-/// The refusal of a call whose answer was lost on the way.
+/// Returns the error for a forwarded call whose response was lost.
 pub fn lost(access: Access, status: &Status) -> Status {
-    tracing::debug!(code = ?status.code(), "the active node did not answer a forwarded call");
+    tracing::debug!(code = ?status.code(), "no response from the active node to a forwarded request");
     Error::active_node_lost(maybe(access)).into()
 }

@@ -1,6 +1,6 @@
-//! Answers that aren't whole before a credential is there, because the other system draws its secret. What else becomes
-//! of an answer (it waits behind a token, it is kept under a request id) becomes of these in the transaction that
-//! gives the lease its life.
+//! Responses that can only be completed once a credential exists, because the external system
+//! generates its secret. Such a response is wrapped, or saved under its request ID, in the
+//! transaction that extends the lease to its full TTL.
 
 use bytes::Bytes;
 use tenure_core::{dedupe::RecordedAnswer, state::Txn, token, types::Secret};
@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 use super::{Answer, AnyCall, Context, Pipeline, any_call::Complete, wrap::Wrapping};
 use crate::error::Error;
 
-/// An answer that isn't whole yet.
+/// A response that is waiting for its externally generated secret.
 pub(super) struct LateAnswer {
     planned: Bytes,
     complete: Complete,
@@ -17,7 +17,7 @@ pub(super) struct LateAnswer {
 }
 
 impl Pipeline {
-    /// The answer to a call, for later.
+    /// Defers a call's planned response.
     pub(super) fn late(&self, call: &dyn AnyCall, context: &Context, answer: Answer) -> LateAnswer {
         LateAnswer {
             planned: answer.into_bytes(),
@@ -28,7 +28,8 @@ impl Pipeline {
 }
 
 impl LateAnswer {
-    /// The answer with what was drawn, and what it takes to wrap it, if its caller asks for that.
+    /// Completes the response with the generated secret. If wrapping was requested, adds the
+    /// wrapping token to `txn`.
     pub(super) fn finish(
         &self,
         context: token::Context<'_>,
@@ -52,10 +53,10 @@ impl LateAnswer {
 }
 
 impl Answer {
-    /// One that was kept.
+    /// Restores a response from its idempotency record.
     ///
     /// # Errors
-    /// The bytes are something else.
+    /// The saved wrapping details cannot be decoded.
     pub(super) fn recorded(kept: &RecordedAnswer) -> Result<Self, Error> {
         let bytes = Bytes::from_owner(Zeroizing::new(kept.bytes.expose().clone()));
         match kept.wrapped {

@@ -1,28 +1,28 @@
-//! The window of a list that is asked for: `after` and `limit`, as Vault and OpenBao have them, by the names
-//! that the list shows. On the disk names lie in another order: the whole list is read for each window, and
-//! what lies outside of it is dropped on the way.
+//! The `after` and `limit` list parameters, as in Vault and OpenBao, which select a range of names.
+//! Names are stored in a different order, so each window reads the whole list and drops the rows
+//! outside it along the way.
 
-/// What of a list is asked for.
+/// The requested range of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListWindow {
-    /// Only what comes behind this name, which need not be there.
+    /// Return only names that sort after this one, which need not exist.
     pub after: Option<String>,
-    /// At most so many names.
+    /// The maximum number of names.
     pub limit: Option<usize>,
 }
 
 impl ListWindow {
-    /// Whether it is the whole list.
+    /// Returns whether the window covers the whole list.
     pub fn is_all(&self) -> bool {
         self.after.is_none() && self.limit.is_none()
     }
 
-    /// Keeps the rows whose names may be shown.
+    /// Keeps only the rows whose names are visible.
     pub fn show<R>(rows: &mut Vec<R>, name: impl Fn(&R) -> String, shows: &dyn Fn(&str) -> bool) {
         rows.retain(|row| shows(&name(row)));
     }
 
-    /// The same window with room for one more name, which tells whether the list goes on behind it.
+    /// Returns the window extended by one name, which shows whether the list continues.
     pub fn and_one_more(&self) -> Self {
         Self {
             after: self.after.clone(),
@@ -30,8 +30,8 @@ impl ListWindow {
         }
     }
 
-    /// Keeps the rows in the window, as far as the others are known: sorted by name, each
-    /// name once. Gives the last name if rows behind it were left out, or else an empty one.
+    /// Sorts and deduplicates the rows by name, and keeps those in the window. Returns the last
+    /// name if later rows were dropped, or else an empty string.
     pub fn keep<R>(&self, rows: &mut Vec<R>, name: impl Fn(&R) -> String) -> String {
         if let Some(after) = &self.after {
             rows.retain(|row| name(row) > *after);

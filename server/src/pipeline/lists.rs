@@ -1,5 +1,5 @@
-//! What policies demand of the answers to lists: pages of a bounded size, and no names but those that the
-//! caller may read. It is done here, once, for every list over gRPC and HTTP.
+//! Enforces policy constraints on list responses: a maximum page size, and hiding names that the
+//! caller may not read. Every list goes through here, over both gRPC and HTTP.
 
 use std::num::NonZeroU32;
 
@@ -9,10 +9,10 @@ use tonic::Code;
 use super::{Call, ListOptions, ListWindow, Planned, Scope, all_pages};
 use crate::error::Error;
 
-/// Plans a call whose answer is a list.
+/// Plans a call whose response is a list.
 ///
 /// # Errors
-/// The refusal that the caller sees.
+/// The error to return to the caller.
 pub(super) fn plan<C: Call>(
     call: &C,
     permit: &Permit<'_, C::Action>,
@@ -43,15 +43,15 @@ pub(super) fn plan<C: Call>(
     Ok(planned)
 }
 
-/// The window that is asked for, if it isn't longer than a policy allows; without a limit, as long as that.
-/// A page may be shorter than it was asked for, and is cut to that.
+/// Applies a policy's page size to the requested window. A missing limit defaults to it. A larger
+/// limit is denied for an unpaginated list, and lowered for a single page.
 fn bounded(options: &ListOptions, rows: Option<NonZeroU32>) -> Result<ListWindow, Error> {
     let mut window = options.window.clone();
     let Some(rows) = rows.map(|rows| rows.get() as usize) else {
         return Ok(window);
     };
     if options.all_pages && window.limit.is_some_and(|limit| limit > rows) {
-        let message = format!("permission denied: a policy allows {rows} names at once");
+        let message = format!("permission denied: a policy limits this list to {rows} names per request");
         return Err(Error::new(
             Code::PermissionDenied,
             "PERMISSION_DENIED",
@@ -62,9 +62,9 @@ fn bounded(options: &ListOptions, rows: Option<NonZeroU32>) -> Result<ListWindow
     Ok(window)
 }
 
-/// A list that has no pages or no names can't be bounded by them.
+/// Returns the error for a list that has no pages or no names, and so cannot enforce the policy.
 fn unkept() -> Error {
-    let message = "permission denied: a policy bounds lists here in a way that this one can't keep";
+    let message = "permission denied: a policy sets a list constraint that this endpoint cannot enforce";
     Error::new(Code::PermissionDenied, "PERMISSION_DENIED", message)
 }
 

@@ -1,5 +1,5 @@
-//! How logins end: each is counted under the name that it was tried with, and a user whose password was
-//! guessed at too often is locked by a commit. The rules are those of the backends.
+//! User lockout. Each login attempt is counted under the name that it used, and a user with too
+//! many failures is locked by a commit. The backends define the rules.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,12 +10,13 @@ use tokio::time::Instant;
 use super::{Answer, Pipeline};
 use crate::{error::Error, random::SystemRandom, state::State};
 
-/// How long the commit is tried. Without it the name is locked all the same, on this node alone.
+/// The timeout for committing a lock. If the commit fails, the user is still locked, but only on
+/// this node.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
 
 impl Pipeline {
-    /// Counts a call that has ended so, if it was a login. Nobody waits for the commit: how long a refusal
-    /// takes would tell whether there is such a user.
+    /// Counts the outcome of a call, if it was a login. The lock is committed in the background,
+    /// because the response time would otherwise reveal whether the user exists.
     pub(super) fn count_login(&self, answers: &Answers, outcome: &Result<Answer, Error>) {
         let refusal = outcome.as_ref().err().map(|error| error.reason);
         let now = UnixMillis::new(self.state.node.cluster_time_ms());
@@ -30,7 +31,7 @@ impl Pipeline {
             if let Err(error) = lock_user(&state, &failed, &attempt).await {
                 tracing::warn!(
                     reason = error.reason,
-                    "a user whose password is guessed at is locked on this node alone"
+                    "failed to store a lockout; it applies only on this node"
                 );
             }
         });
@@ -50,7 +51,7 @@ async fn lock_user(
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });
     if locked.await? {
-        tracing::info!("a user is locked: too many logins have failed");
+        tracing::info!("locked out after too many failed logins");
         failed.forget(attempt.hash);
     }
     Ok(())

@@ -1,12 +1,12 @@
-//! The one way in which a call becomes a decision and a decision a commit. Adapters and forwarding stand
-//! around it; there is no second way.
+//! The request pipeline, which authorizes, plans and commits every call. The API adapters and
+//! forwarding all go through it; there is no other path.
 //!
 //! ```text
-//! rate limit → identify → route → authorize → plan (ask, again) → audit → commit → effect → audit → answer
+//! rate limit → identify → route → authorize → plan ⇄ external calls → audit → commit → effect → audit → respond
 //! ```
 //!
-//! A call plans on a pinned view, which notes all that it reads. If any of that changes before its
-//! transaction is sequenced, it is sent back and plans again, until its deadline.
+//! A call is planned on a pinned view, which records everything it reads. If any of that changes
+//! before the transaction is sequenced, the call is planned again, until its deadline.
 
 mod all_pages;
 mod answer;
@@ -62,36 +62,36 @@ use crate::{
     state::{Backoff, Limited, RateLimitHeaders, RateLimiter, State, transaction},
 };
 
-/// How often a repeated request looks whether the first one has its answer.
+/// The interval at which a repeated request checks whether the original has completed.
 const PENDING_LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// The pipeline of one node.
+/// A node's request pipeline.
 pub struct Pipeline {
-    /// What it reads and writes.
+    /// The replicated state.
     pub state: State,
-    /// The node that effects act on.
+    /// The node components that effects act on.
     pub instance: Arc<Instance>,
-    /// How often clients may call.
+    /// The rate limiter.
     pub rates: Arc<RateLimiter>,
-    /// Who answers what the state doesn't hold.
+    /// Executes external calls and slow computations.
     pub external_work: ExternalWork,
-    /// Turns an answer into the JSON that waits for whoever unwraps it, and that audits record.
+    /// Renders a response as HTTP JSON, for response wrapping and audit records.
     pub render: wrap::Render,
-    /// Where calls are recorded.
+    /// The audit devices.
     pub audit: Arc<Audit>,
 }
 
 impl Pipeline {
-    /// Serves a call that came in on a listener.
+    /// Serves a call that arrived on a client listener.
     ///
     /// # Errors
-    /// The status for the client.
+    /// The status to return to the client.
     pub async fn call(
         &self,
         request: Request<Box<dyn AnyCall>>,
         options: CallOptions,
     ) -> Result<Response<Answer>, Status> {
-        // Whatever the token looks like.
+        // A sealed node reports that it is sealed, even if the token is malformed.
         self.state.check_unsealed()?;
         let rate_limits = self.count(&request, &request.get_ref().path())?;
         self.note_caller(&request);
@@ -109,18 +109,18 @@ impl Pipeline {
         }
     }
 
-    /// Counts a request whose body is a file or a stream, like any other, against the rate limit of its path.
+    /// Applies the path's rate limit to a request whose body is a file or a stream.
     ///
     /// # Errors
-    /// It is one too many.
+    /// The rate limit is exceeded.
     pub fn admit<T>(&self, request: &Request<T>, call: &dyn AnyCall) -> Result<(), Status> {
         self.count(request, &call.path())?;
         self.note_caller(request);
         Ok(())
     }
 
-    /// Counts the request against the rate limit of its path. A sealed node knows of none, and
-    /// refuses anyway.
+    /// Counts the request against its path's rate limit. A sealed node cannot read the limits, and
+    /// rejects the request anyway.
     fn count<T>(&self, request: &Request<T>, path: &str) -> Result<RateLimitHeaders, Status> {
         let Some(keys) = self.state.keys.get() else {
             return Ok(RateLimitHeaders::default());
@@ -133,16 +133,17 @@ impl Pipeline {
         })
     }
 
-    /// Serves a call whose caller is known to the edge, here or on the active node.
+    /// Serves and audits a call whose context has been built, forwarding it to the active node if
+    /// necessary.
     ///
     /// # Errors
-    /// The status for the client.
+    /// The status to return to the client.
     pub async fn serve(&self, call: &dyn AnyCall, context: &Context) -> Result<Answer, Status> {
         let answer = self.serve_here_or_there(call, context).await;
         self.audit_answer(call, context, answer).await
     }
 
-    /// The same before its answer is recorded.
+    /// Executes the call locally or forwards it, without auditing the response.
     async fn serve_here_or_there(
         &self,
         call: &dyn AnyCall,
@@ -170,7 +171,8 @@ impl Pipeline {
             if let Some(error) = sent.as_ref().err().and_then(older_leader::unknown_method) {
                 return Err(error.into());
             }
-            // Nobody has begun it: it may go to the next active node, or be done here.
+            // No node started the call, so it is safe to retry on the next active node, which may
+            // be this one.
             let found_nobody = sent.as_ref().is_err_and(forward::found_nobody);
             if found_nobody && context.waits && active_node.wait().await {
                 continue;
@@ -181,10 +183,10 @@ impl Pipeline {
         }
     }
 
-    /// Carries a call out on this node. `None`: it belongs on the active one.
+    /// Executes a call on this node. Returns `None` if it must run on the active node.
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     pub async fn carry_out(
         &self,
         call: &dyn AnyCall,
@@ -197,7 +199,7 @@ impl Pipeline {
             Access::Routed => Access::Write,
             access => access,
         };
-        // To wrap an answer is a write.
+        // Wrapping a response is a write.
         let writes = access == Access::Write || access == Access::Read && context.wrap.is_some();
         if writes && !self.state.node.is_active() {
             return Ok(None);
@@ -208,7 +210,8 @@ impl Pipeline {
         self.carry_out_permitted(call, context, access).await
     }
 
-    /// Whether a call leads to what any node answers, by what this one knows.
+    /// Returns whether the call's endpoint can be served by a standby, according to this node's
+    /// local state.
     async fn is_anywhere(&self, call: &dyn AnyCall, context: &Context) -> Result<bool, Error> {
         let pinned = self.state.pin(false, context.deadline).await?;
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
@@ -217,7 +220,8 @@ impl Pipeline {
         Ok(call.is_anywhere(pinned.context(&view, &keys, &bounds, &(), None)))
     }
 
-    /// For a caller whose token may. `None`: the call belongs on the active node.
+    /// Executes a call that must be authorized by its token. Returns `None` if it must run on the
+    /// active node.
     async fn carry_out_permitted(
         &self,
         call: &dyn AnyCall,
@@ -225,25 +229,27 @@ impl Pipeline {
         access: Access,
     ) -> Result<Option<Answer>, Error> {
         let kind = call.kind();
-        // A write is proven current by its commit; a refusal needs a proof, too.
+        // A commit confirms that a write's state was current. Any response without a commit,
+        // including an error, needs a quorum-confirmed state.
         let mut confirm = access != Access::Write;
         let (mut answers, mut backoff) = (self.external_work.answers(), Backoff::default());
-        // Ends at the deadline at the latest: `pin` looks at it.
+        // The loop ends by the deadline, because `pin` checks it.
         loop {
             let pinned = match kind.shows_last_state {
                 true => self.state.pin_last(context.deadline).await?,
                 false => self.state.pin(confirm, context.deadline).await?,
             };
-            // After the state is pinned: apply has given these keys all terms that are in it.
+            // Fetch the keys after pinning, so that they include every key term in the pinned
+            // state.
             let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
-            // That of a run before this one doesn't count any more.
+            // Discard the follow-up from the previous planning attempt.
             answers.take_follow_up();
             let decision = self.decide(call, context, (&pinned, &keys), &answers);
             let is_proven = pinned.is_proven;
-            // It pins files and old versions in the store: not while anything is waited for.
+            // A pinned state keeps old files and versions alive, so release it before waiting.
             drop(pinned);
             let question = answers.take_open();
-            // What is asked on a standby would be asked again on the active node.
+            // An external call made on a standby would have to be repeated on the active node.
             let is_for_active = question.as_ref().is_some_and(Question::is_for_active_node);
             let writes = access == Access::Write || is_for_active;
             if question.is_some() && writes && !self.state.node.is_active() {
@@ -254,7 +260,8 @@ impl Pipeline {
                 return Ok(None);
             }
             if let Some(question) = question {
-                // Whoever has shown that they may make the call isn't kept waiting by strangers who log in.
+                // Authorized callers may use the reserved slots, so that unauthenticated logins
+                // cannot delay them.
                 let claim = match answers.is_of_login() {
                     true => Claim::Common,
                     false => Claim::Any,
@@ -268,7 +275,8 @@ impl Pipeline {
             }
             let (reads, txn, answer) = match decision? {
                 Decision::Elsewhere => return Ok(None),
-                // Its answer comes soon; a use-limited token has paid for this one already.
+                // The original request will complete soon. It has already spent a use-limited
+                // token's use.
                 Decision::Answer(Err(error)) if error.reason == "REQUEST_PENDING" => {
                     sleep(PENDING_LOOK_EVERY).await;
                     continue;
@@ -296,7 +304,7 @@ impl Pipeline {
                     let done = self.act(call, context, (true, is_proven), answer);
                     return done.await.map(Some).map_err(Error::behind_a_commit);
                 }
-                // Nothing was proposed, and this node is active no more.
+                // This node is no longer active, and nothing was proposed.
                 Err(SubmitError::NotActive) => return Ok(None),
                 Err(SubmitError::Conflict) => backoff.wait(context.deadline).await,
                 Err(error) => return Err(error.into()),
@@ -304,8 +312,8 @@ impl Pipeline {
         }
     }
 
-    /// Does what there is to do once the transaction of a call stands, and gives the answer, which may only be whole
-    /// then.
+    /// Runs the call's follow-up, if any, after its transaction has committed. Returns the
+    /// response, which the follow-up may complete.
     async fn finish(
         &self,
         call: &dyn AnyCall,
@@ -319,7 +327,7 @@ impl Pipeline {
         }
     }
 
-    /// What a call does on this node once it is decided.
+    /// Applies the key share rate limit, then runs the call's node-local effect, if any.
     async fn act(
         &self,
         call: &dyn AnyCall,
@@ -328,7 +336,8 @@ impl Pipeline {
         answer: Answer,
     ) -> Result<Answer, Error> {
         if let Some(ration) = call.ration() {
-            // Who holds a share isn't held up by those who make some up.
+            // Holders of a real share must not be rate limited along with clients that submit fake
+            // ones.
             let knows = |share| self.instance.attempts.knows_share(share);
             let is_holder = matches!(ration, Ration::Share(share) if knows(share));
             self.instance
@@ -345,7 +354,7 @@ impl Pipeline {
         }
     }
 
-    /// Whether a call does something on this node.
+    /// Returns whether the call has a node-local effect.
     fn has_effect(&self, call: &dyn AnyCall, context: &Context) -> bool {
         let on = self.effect_context(context, true, false);
         call.effect(&on).is_some()

@@ -1,6 +1,6 @@
-//! What rules on parameters see of a call. It is read out of the message itself, field by field, for every
-//! call: none has to tell its parameters, and none can keep one back. Beside it stands what a client of
-//! HTTP sent, in its own spelling.
+//! Extracts a call's parameters for policy parameter constraints. They are read from the message by
+//! reflection, so no call has to declare its parameters and none can omit one. The parameters of an
+//! HTTP request are also provided in their original spelling.
 
 use std::{borrow::Cow, sync::LazyLock};
 
@@ -15,19 +15,19 @@ use tenure_core::policy::{self, Number, Parameters, Reading, Value};
 
 use super::AnyCall;
 
-/// The fields of a request as its client wrote them: the text of a JSON object, or nothing at all. It has
-/// no `Debug`: it may hold secrets.
+/// A request's parameters as the client sent them: the text of a JSON object, or empty. It has no
+/// `Debug`, because it may hold secrets.
 #[derive(Clone, Default)]
 pub struct RawParameters(pub Bytes);
 
-/// A call, with the spelling that it was made of, if it has one of its own.
+/// A call's parameters: its message, and their original spelling if there is one.
 pub struct CallParameters<'a> {
     call: &'a dyn AnyCall,
     raw_parameters: Option<&'a RawParameters>,
 }
 
 impl<'a> CallParameters<'a> {
-    /// What is sent with this call.
+    /// Creates the parameters of a call.
     pub fn new(call: &'a dyn AnyCall, raw_parameters: Option<&'a RawParameters>) -> Self {
         Self {
             call,
@@ -54,7 +54,7 @@ impl policy::RequestParameters for CallParameters<'_> {
     }
 }
 
-/// The fields that are set. `None`: the message isn't what its description says.
+/// Returns the fields that are set, or `None` if the message does not match its descriptor.
 fn taken(call: &dyn AnyCall) -> Option<Parameters<'static>> {
     static POOL: LazyLock<Option<DescriptorPool>> =
         LazyLock::new(|| DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).ok());
@@ -93,13 +93,14 @@ fn add(
         let part = |name| inner.get_field_by_name(name);
         let seconds = part("seconds").and_then(|part| part.as_i64()).unwrap_or(0);
         let nanos = part("nanos").and_then(|part| part.as_i32()).unwrap_or(0);
-        // As it is taken: less than a second is not nothing.
+        // Round a duration under one second up, as the handlers do, so that it does not count as
+        // zero.
         let seconds = seconds.max(i64::from(seconds == 0 && nanos > 0));
         let seconds = Value::Number(Number::whole(seconds.into()));
         return parameters.take(name, seconds, Reading::Duration);
     }
     if let Some(list) = only_list(&kind) {
-        // A list that may be missing: an empty one says something.
+        // A wrapper for an optional list, where empty differs from absent.
         let items = shown(&list.kind(), &inner.get_field(&list));
         return parameters.take(name, items, reading(field));
     }
@@ -107,7 +108,8 @@ fn add(
         return parameters.push(name, Value::Map(Default::default()));
     }
     if matches!(kind.name(), "MountConfig" | "UserLockoutConfig") {
-        // Clients send it in one piece: rules may speak of that, and deny what is in it.
+        // Clients send this as one object. Rules can refer to the object, and can deny the fields
+        // inside it.
         let mut inside = Parameters::default();
         add_all(inner, &mut inside);
         if !inside.is_empty() {
@@ -125,8 +127,8 @@ fn only_list(kind: &MessageDescriptor) -> Option<FieldDescriptor> {
     only.filter(|_| fields.next().is_none())
 }
 
-/// The name of a field for policies: that of Vault and OpenBao. `None`: it is a part of the path, or says how the
-/// answer is to be given.
+/// Returns the name that policies use for a field, as in Vault and OpenBao. Returns `None` if the
+/// field is part of the path or only controls the response.
 fn name(message: &str, field: &str) -> Option<Cow<'static, str>> {
     Some(match (message, field) {
         (_, "request_id" | "page_size" | "page_token")
@@ -147,7 +149,8 @@ fn name(message: &str, field: &str) -> Option<Cow<'static, str>> {
     })
 }
 
-/// How a field is read, so that no other spelling of a value is another value.
+/// Returns how a field's values are normalized, so that different spellings of one value compare
+/// equal.
 fn reading(field: &FieldDescriptor) -> Reading {
     match (field.kind(), field.name()) {
         (_, "bound_cidrs") => Reading::Network,
@@ -177,7 +180,7 @@ fn shown(kind: &Kind, value: &Wire) -> Value<'static> {
             _ => number((*value).into()),
         },
         Wire::List(items) => Value::List(items.iter().map(|item| shown(kind, item)).collect()),
-        // No policy can write one: nobody asks for what is in it.
+        // Policies cannot express a map value, so its content is never needed.
         Wire::Map(_) | Wire::Message(_) => Value::Map(Default::default()),
     }
 }
@@ -186,7 +189,7 @@ fn float(value: f64) -> Value<'static> {
     Number::float(value).map_or(Value::Null, Value::Number)
 }
 
-/// Vault's word for a value: `default-service` for `ROLE_TOKEN_TYPE_DEFAULT_SERVICE`.
+/// Returns Vault's name for an enum value: `default-service` for `ROLE_TOKEN_TYPE_DEFAULT_SERVICE`.
 fn word(kind: &EnumDescriptor, number: i32) -> String {
     let none = kind.default_value();
     let prefix = none.name().strip_suffix("UNSPECIFIED").unwrap_or_default();

@@ -1,5 +1,5 @@
-//! For what goes on after its call was served: is the caller still known, may it still? These plan nothing
-//! that is committed, write nothing and cost no use.
+//! Checks that a caller's token is still valid and authorized, for work that outlasts its call,
+//! such as a stream. These checks write nothing and spend no token use.
 
 use std::time::Duration;
 
@@ -23,8 +23,8 @@ use crate::{
 };
 
 impl Pipeline {
-    /// Runs `check` for the caller of a stream that was opened with `sent`, on a state that has every
-    /// acknowledged write. It costs the token no use.
+    /// Runs `check` for the caller of a stream that was opened with `parameters`, on a state that
+    /// has every acknowledged write. It spends no token use.
     ///
     /// # Errors
     /// The node is sealed, the token is invalid, or `check` fails.
@@ -63,10 +63,11 @@ impl Pipeline {
         self.with_scope(&pinned, context, sent, |scope, _| check(scope, true))
     }
 
-    /// Whether the caller may still make this call, and what that rests on.
+    /// Checks that the caller is still allowed to make this call, and returns the reads that this
+    /// depends on.
     ///
     /// # Errors
-    /// The refusal that the caller sees.
+    /// The error to return to the caller.
     pub async fn still_allowed(
         &self,
         call: &dyn AnyCall,
@@ -87,7 +88,7 @@ impl Pipeline {
         sent: &dyn RequestParameters,
         look: impl FnOnce(&Scope<'_>, &View<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        // After the state is pinned: apply has given these keys all terms that are in it.
+        // Fetch the keys after pinning, so that they include every key term in the pinned state.
         let keys = self.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&pinned.state, &keys.barrier);
         let bounds = self.state.ttl.load();
@@ -102,8 +103,9 @@ impl Pipeline {
         look(&scope, &view)
     }
 
-    /// Tells the connection of a request that its client is known, before anything is begun for it: where
-    /// there is no room for connections, those of strangers are cut, whatever they wait for.
+    /// Marks the request's connection as authenticated if its token is valid, before any work
+    /// starts. At the connection limit, unauthenticated connections are evicted even if they have
+    /// requests in progress.
     pub(super) fn note_caller<T>(&self, request: &Request<T>) {
         if let Some(connection) = request.extensions().get::<ConnInfo>()
             && !connection.is_known()
@@ -113,7 +115,7 @@ impl Pipeline {
         }
     }
 
-    /// Whether a request shows a root token.
+    /// Returns whether a request has a valid root token.
     pub fn is_of_root(&self, headers: &HeaderMap, extensions: &Extensions) -> bool {
         let metadata = MetadataMap::from_headers(headers.clone());
         let request = Request::from_parts(metadata, extensions.clone(), ());
@@ -121,12 +123,13 @@ impl Pipeline {
             .is_some_and(|caller| caller.is_root())
     }
 
-    /// Whose request it is, by this node's own state: nothing rests on it but for whom there is room on a
-    /// full node. Who has a token that hasn't come here yet is a stranger until the next request.
+    /// Identifies the caller from this node's local state. The result is used only for admission on
+    /// a full node. A token that has not been replicated here yet counts as unauthenticated until
+    /// its next request.
     fn caller_of<T>(&self, request: &Request<T>) -> Option<Caller> {
         let context = Context::of(request, CallOptions::default()).ok()?;
         let token = context.token().ok()?;
-        // Sealed nodes know nobody.
+        // A sealed node cannot identify any token.
         let keys = self.state.keys.get()?;
         let view = self.state.node.view().ok()?;
         let pinned = Pinned {

@@ -1,5 +1,5 @@
-//! Calls that a listener takes from callers without a token, too: what a quorum decides by its key
-//! shares. Nothing else passes here.
+//! Executes the calls that a listener can allow without a token: rekey and generate-root, which a
+//! threshold of key shares authorizes. No other call takes this path.
 
 use tenure_core::policy::Operation;
 use tonic::Code;
@@ -7,24 +7,25 @@ use tonic::Code;
 use super::{Answer, AnyCall, Context, Pipeline, wrap::not_wrapped};
 use crate::error::Error;
 
-/// Calls that a listener may take from callers without a token: see `config::UnauthenticatedAccess`.
+/// The endpoints that a listener can allow without a token. See `config::UnauthenticatedAccess`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnauthenticatedEndpoint {
-    /// To make shares anew.
+    /// Generating new key shares.
     Rekey,
-    /// To make a root token.
+    /// Generating a root token.
     GenerateRoot,
 }
 
 impl Pipeline {
-    /// For any caller: the listener takes this call from everybody. `None`: it belongs on the active
-    /// node.
+    /// Executes a call that the listener allows without a token. Returns `None` if it must run on
+    /// the active node.
     pub(super) async fn carry_out_for_anybody(
         &self,
         call: &dyn AnyCall,
         context: &Context,
     ) -> Result<Option<Answer>, Error> {
-        // A token that may is as good here as elsewhere; one that may not is as good as none.
+        // An authorized token is handled as usual. An invalid or unauthorized one counts as no
+        // token.
         if context.token().is_ok() {
             match self
                 .carry_out_permitted(call, context, call.kind().access)

@@ -1,5 +1,5 @@
-//! Response wrapping: what a call answers waits behind a fresh token, made in the transaction of the call. Its
-//! caller is given that token, and nothing of the answer.
+//! Response wrapping. The response is stored under a new single-use token, which is created in the
+//! call's own transaction. The caller receives that token instead of the response.
 
 use bytes::Bytes;
 use tenure_core::{
@@ -19,15 +19,15 @@ use crate::{
     random::SystemRandom,
 };
 
-/// By this a client asks for a wrapped answer, and says for how long it waits.
+/// The header with which a client requests wrapping and sets the wrapping token's TTL.
 pub const WRAP_TTL: &str = "x-vault-wrap-ttl";
 
-/// How the answer to a call is to be wrapped.
+/// A request's response wrapping settings.
 #[derive(Clone, Debug)]
 pub struct Wrap {
-    /// How long its token lives.
+    /// The wrapping token's TTL.
     pub ttl: Ttl,
-    /// The path of the HTTP request, below `/v1`; empty: there was none.
+    /// The HTTP request's path below `/v1`, or empty for a gRPC request.
     pub path: String,
 }
 
@@ -36,10 +36,10 @@ pub struct Wrap {
 pub struct HttpPath(pub String);
 
 impl Wrap {
-    /// What a request says of it.
+    /// Reads the wrapping settings from a request. Returns `None` if it does not request wrapping.
     ///
     /// # Errors
-    /// It names no time to live.
+    /// The header is not a valid TTL.
     pub fn of(metadata: &MetadataMap, extensions: &Extensions) -> Result<Option<Self>, Error> {
         let Some(asked) = metadata.get(WRAP_TTL) else {
             return Ok(None);
@@ -56,30 +56,30 @@ impl Wrap {
     }
 }
 
-/// An answer whose request is gone, and which is to be told as over HTTP.
+/// A response to render as HTTP JSON, with the request details that rendering needs.
 pub struct ResponseToRender<'a> {
-    /// The path of the method that it answers.
+    /// The gRPC method path of the call.
     pub method: &'static str,
-    /// The path that was asked for, below `/v1`.
+    /// The requested path, below `/v1`.
     pub path: &'a str,
-    /// What of a list was asked for.
+    /// The requested range of a list.
     pub window: &'a ListWindow,
-    /// The answer.
+    /// The response.
     pub answer: Answer,
 }
 
-/// An answer as HTTP gives it.
+/// A response in its HTTP JSON form.
 pub struct RenderedResponse {
     /// The text of a JSON object.
     pub json: Zeroizing<Vec<u8>>,
-    /// Accessor of the token in it; empty: there is none.
+    /// The accessor of the token in the response, or empty if there is none.
     pub accessor: String,
 }
 
-/// Tells an answer as over HTTP. `None`: it says nothing that could be wrapped.
+/// Renders a response as HTTP JSON. Returns `None` if it has no content to wrap.
 pub type Render = fn(ResponseToRender<'_>) -> Result<Option<RenderedResponse>, Error>;
 
-/// How the answer to one call is put behind a token.
+/// Everything needed to wrap one call's response.
 pub(super) struct Wrapping {
     ttl: Ttl,
     path: String,
@@ -89,7 +89,7 @@ pub(super) struct Wrapping {
 }
 
 impl Wrapping {
-    /// What it takes to wrap an answer, and where that waits then. One that says nothing stays as it is.
+    /// Plans the wrapping token for a response. An empty response is returned unwrapped.
     pub(super) fn wrap(
         &self,
         judged_by: token::Context<'_>,
@@ -130,7 +130,7 @@ impl Wrapping {
 }
 
 impl Pipeline {
-    /// How the answer to a call is to be wrapped, if its caller asks for that.
+    /// Returns the wrapper for a call's response, if the caller requested wrapping.
     pub(super) fn wrapping(&self, call: &dyn AnyCall, context: &Context) -> Option<Wrapping> {
         let wrap = context.wrap.as_ref()?;
         Some(Wrapping {
@@ -145,7 +145,7 @@ impl Pipeline {
         })
     }
 
-    /// Puts the answer of a planned call behind a token, if its caller asks for that.
+    /// Adds wrapping to a planned call, if the caller requested it.
     pub(super) fn wrap(
         &self,
         call: &dyn AnyCall,
@@ -156,8 +156,9 @@ impl Pipeline {
         let Some(wrapping) = self.wrapping(call, context) else {
             return Ok(planned);
         };
-        // Its answer comes once the transaction stands, and is put behind a token then. That may fail: shares and root
-        // tokens, which nobody could ask for again, don't wait so.
+        // An effect produces its response after the commit, and it is wrapped separately then. That
+        // can fail, so responses that cannot be requested again, such as key shares and root
+        // tokens, cannot be wrapped.
         if self.has_effect(call, context) {
             return match self.state.node.is_active() && call.ration().is_none() {
                 true => Ok(planned),
@@ -173,7 +174,7 @@ impl Pipeline {
         })
     }
 
-    /// Puts what a call has answered after its transaction behind a token, in a transaction of its own.
+    /// Wraps the response of a node-local effect, in a separate transaction.
     pub(super) async fn wrap_effect(
         &self,
         call: &dyn AnyCall,
@@ -195,16 +196,16 @@ impl Pipeline {
             wrapped = Some(planned.answer);
             Ok(Some(planned.txn))
         });
-        // What the call was to do is done.
+        // The effect has already happened.
         committed.await.map_err(|error| Error {
             applied: Applied::Maybe,
             ..error.behind_a_commit()
         })?;
-        wrapped.ok_or_else(|| Error::internal("an answer was wrapped and is gone"))
+        wrapped.ok_or_else(|| Error::internal("the wrapped response was lost"))
     }
 }
 
-/// What its caller is told of a wrapped answer.
+/// Converts a new wrapping token to the `WrapInfo` that the caller receives.
 pub fn wrap_info(made: Wrapped) -> v1::WrapInfo {
     v1::WrapInfo {
         token: made.token.expose().to_owned(),
@@ -221,46 +222,48 @@ pub fn wrap_info(made: Wrapped) -> v1::WrapInfo {
     }
 }
 
-/// The refusal of a call whose answer can't be a part of its transaction.
+/// Returns the error for a call whose response cannot be wrapped.
 pub fn not_wrapped() -> Error {
-    let message = "the answer to this call can't be wrapped";
+    let message = "the response to this request cannot be wrapped";
     Error::new(Code::Unimplemented, "NOT_OFFERED", message)
 }
 
-/// An answer as clients of old read it at `cubbyhole/response`: a text in a field.
+/// Encodes a response as older clients read it from `cubbyhole/response`: a JSON string in the
+/// `response` field.
 fn in_cubbyhole(json: &[u8]) -> Result<Secret<Vec<u8>>, Error> {
     let text = std::str::from_utf8(json).ok();
     let text = text.and_then(|text| serde_json::to_string(text).ok());
-    let text = Zeroizing::new(text.ok_or_else(|| Error::internal("an answer is no text"))?);
+    let text = Zeroizing::new(text.ok_or_else(|| Error::internal("the response to wrap is not valid UTF-8"))?);
     Ok(Secret::new(
         [br#"{"response":"#, text.as_bytes(), b"}"].concat(),
     ))
 }
 
-/// The answer in what a cubbyhole keeps of it.
+/// Extracts the response from its cubbyhole form.
 ///
 /// # Errors
-/// It is none.
+/// The stored value is malformed.
 pub fn out_of_cubbyhole(kept: &Secret<Vec<u8>>) -> Result<Zeroizing<Vec<u8>>, Error> {
     let text = kept.expose().strip_prefix(br#"{"response":"#);
     let text = text.and_then(|text| text.strip_suffix(b"}"));
     let text = text.and_then(|text| serde_json::from_slice::<String>(text).ok());
-    let text = text.ok_or_else(|| Error::internal("a wrapped answer can't be read"))?;
+    let text = text.ok_or_else(|| Error::internal("failed to decode the wrapped response"))?;
     Ok(Zeroizing::new(text.into_bytes()))
 }
 
 impl Answer {
-    /// What was passed on to another node, or kept: an answer, or where it waits.
+    /// Rebuilds a forwarded or saved response from its body, or from its encoded `WrapInfo` if that
+    /// is not empty.
     ///
     /// # Errors
-    /// The bytes are something else.
+    /// The `WrapInfo` cannot be decoded.
     pub fn of(body: Bytes, wrap_info: Bytes) -> Result<Self, Error> {
         if wrap_info.is_empty() {
             return Ok(Self::encoded(body));
         }
         let info = prost::Message::decode(wrap_info);
         info.map(Self::wrapped)
-            .map_err(|_| Error::internal("what is told of a wrapped answer can't be read"))
+            .map_err(|_| Error::internal("failed to decode the wrapping details of a response"))
     }
 }
 

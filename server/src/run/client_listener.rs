@@ -1,5 +1,5 @@
-//! A client listener that serves, and takes over other limits while it does: new connections live by
-//! the new ones, and those that are there are asked to come again.
+//! A running client listener whose limits can be changed. New connections use the new limits, and
+//! existing ones are drained so that their clients reconnect.
 
 use tenure_edge::{
     config::ListenAddress,
@@ -10,21 +10,21 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::api::ApiRouter;
 
-/// One client listener of the configuration.
+/// One configured client listener.
 pub(super) struct ServedListener {
-    /// As it is configured: port 0 stays 0.
+    /// The address as configured, so port 0 stays 0.
     pub address: ListenAddress,
     listener: ClientListener,
     router: ApiRouter,
     edge: Edge,
-    /// Ends what serves it now.
+    /// Stops the current accept loop.
     serving: CancellationToken,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
 
 impl ServedListener {
-    /// Serves clients until `stop`.
+    /// Serves clients until `stop` is cancelled.
     pub fn start(
         address: ListenAddress,
         listener: ClientListener,
@@ -45,12 +45,12 @@ impl ServedListener {
         Ok(served)
     }
 
-    /// Its certificate; none in plain text.
+    /// Returns the handle for reloading the certificate, or `None` if TLS is disabled.
     pub fn tls(&self) -> Option<TlsReload> {
         self.listener.tls_reload()
     }
 
-    /// Takes over these limits, if they are others.
+    /// Applies new limits, if they differ from the current ones.
     pub fn limit(&mut self, limits: &EdgeLimits) -> std::io::Result<()> {
         if self.listener.limits() == limits {
             return Ok(());
@@ -70,15 +70,15 @@ impl ServedListener {
         );
         self.tasks.spawn(async move {
             let drained = serve.await;
-            tracing::info!(cut = drained.cut, "a client listener has ended");
+            tracing::info!(cut = drained.cut, "client listener stopped");
         });
-        // Only now, so that there is always one who accepts.
+        // Stop the old accept loop only now, so that connections are always accepted.
         std::mem::replace(&mut self.serving, serving).cancel();
         Ok(())
     }
 
-    /// Lets go of the socket, so that the system refuses newcomers once it is served no more, and gives
-    /// what ends with its last connection.
+    /// Releases the socket, so that new connections are refused once serving stops. Returns a
+    /// tracker that completes when the last connection closes.
     pub fn let_go(self) -> TaskTracker {
         self.tasks.close();
         self.tasks

@@ -1,5 +1,5 @@
-//! The development server: what it needs to be used at once. Never part of a server with a
-//! configuration.
+//! Sets up the development server so that it is ready to use. A regular server never runs this
+//! code.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -18,32 +18,33 @@ use crate::{
     seal::{InitPlan, Sealer},
 };
 
-/// How long the mount of a development server may take.
+/// The timeout for mounting `secret/`.
 const DEV_MOUNT_WAIT: Duration = Duration::from_secs(10);
 
-/// A development server: plain text on loopback, data in a folder that goes at the end.
+/// Options for a development server, which listens on loopback without TLS and deletes its data on
+/// exit.
 pub struct Dev {
-    /// Where it listens.
+    /// Where the server listens.
     pub options: DevOptions,
-    /// Files that say more of it.
+    /// Additional configuration files.
     pub config: Vec<PathBuf>,
-    /// Its root token; a random one if none is given.
+    /// The root token, or `None` to generate one.
     pub root_token: Option<String>,
-    /// Told once it is ready.
+    /// Called once the server is ready.
     pub on_ready: Box<dyn FnOnce(DevReady<'_>) + Send>,
 }
 
-/// What a person needs to use a development server.
+/// The details needed to use a development server.
 pub struct DevReady<'a> {
     /// URL of the server.
     pub address: &'a str,
-    /// Its root token.
+    /// The root token.
     pub root_token: &'a str,
-    /// The one key share, hex.
+    /// The only key share, in hex.
     pub share: &'a str,
 }
 
-/// Initialises and unseals a development server, and waits until it is active.
+/// Initializes and unseals a development server, waits until it is active, and mounts `secret/`.
 pub(super) async fn set_up(
     sealer: &Sealer,
     pipeline: &Pipeline,
@@ -56,7 +57,7 @@ pub(super) async fn set_up(
         .as_deref()
         .map(TokenId::custom)
         .transpose()
-        .map_err(|error| RunError::Dev(format!("root token: {error}")))?;
+        .map_err(|error| RunError::Dev(format!("invalid root token: {error}")))?;
     let plan = InitPlan {
         shares: 1,
         threshold: 1,
@@ -85,7 +86,7 @@ pub(super) async fn set_up(
     Ok(())
 }
 
-/// The call that mounts kv at secret/, as Vault's development server has it.
+/// Builds the request that mounts kv at `secret/`, as Vault's development server does.
 fn mount_secret(root: &Secret<String>) -> Result<Request<Box<dyn AnyCall>>, RunError> {
     let mount: Box<dyn AnyCall> = Box::new(v1::MountRequest {
         path: "secret".to_owned(),
@@ -95,7 +96,7 @@ fn mount_secret(root: &Secret<String>) -> Result<Request<Box<dyn AnyCall>>, RunE
     });
     let mut request = Request::new(mount);
     let token = root.expose().parse();
-    let token = token.map_err(|_| RunError::Dev("the root token is no header".to_owned()))?;
+    let token = token.map_err(|_| RunError::Dev("the root token is not a valid header value".to_owned()))?;
     request.metadata_mut().insert("x-vault-token", token);
     let deadline = Instant::now() + DEV_MOUNT_WAIT;
     request.extensions_mut().insert(Deadline(deadline));

@@ -1,6 +1,6 @@
-//! SIGHUP: the configuration and the certificates are read again. What a running server can take over
-//! is in force at once; what it can't is named in the log. A configuration that is no good changes
-//! nothing.
+//! Reloads the configuration and certificates on SIGHUP. Reloadable settings take effect
+//! immediately, and changed settings that need a restart are logged. An invalid configuration
+//! changes nothing.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -17,11 +17,11 @@ use crate::{
     state::State,
 };
 
-/// What a running server takes over.
+/// The parts of a running server that a reload updates.
 pub(super) struct Reload {
-    /// Where the configuration is; nowhere in dev mode.
+    /// The configuration paths. Empty in dev mode.
     pub paths: Vec<PathBuf>,
-    /// The configuration in force.
+    /// The configuration currently in effect.
     pub config: Config,
     pub logs: Arc<LogHandle>,
     pub state: State,
@@ -30,7 +30,7 @@ pub(super) struct Reload {
 }
 
 impl Reload {
-    /// Reads all again, and says in the log what came of it.
+    /// Reloads everything and logs the result.
     pub async fn run(&mut self) {
         let read = match self.paths.is_empty() {
             true => Ok(None),
@@ -38,10 +38,10 @@ impl Reload {
         };
         match read {
             Ok(Some((config, ttl))) => self.take(config, ttl).await,
-            // Audit files are opened anew all the same: since a rotation the old name may be another file's.
+            // Reopen the audit files in any case, because they may have been rotated.
             Ok(None) => self.audit.reopen().await,
             Err(error) => {
-                tracing::error!(%error, "the configuration can't be used: the old one stays in force");
+                tracing::error!(%error, "failed to reload the configuration; keeping the previous one");
                 self.audit.reopen().await;
             }
         }
@@ -56,8 +56,8 @@ impl Reload {
                 });
             let address = &listener.address;
             match tls.reload(files).await {
-                Ok(()) => tracing::info!(%address, "certificates were read again"),
-                Err(error) => tracing::error!(%address, %error, "the old certificates stay"),
+                Ok(()) => tracing::info!(%address, "reloaded TLS certificates"),
+                Err(error) => tracing::error!(%address, %error, "failed to reload TLS certificates; keeping the previous ones"),
             }
         }
     }
@@ -66,7 +66,7 @@ impl Reload {
         let paths = self.paths.clone();
         let loaded =
             tokio::task::spawn_blocking(move || Config::load(&paths, &Environment::of_process()));
-        let broken = |_| RunError::Build("reading it broke off".to_owned());
+        let broken = |_| RunError::Build("the task that reads the configuration failed".to_owned());
         let config = loaded.await.map_err(broken)?;
         let mut config = config?;
         bound_connections(&mut config);
@@ -79,12 +79,13 @@ impl Reload {
             tracing::warn!("{warning}");
         }
         for key in needs_restart(&self.config, &new) {
-            tracing::warn!(key, "this setting has changed, and counts after a restart");
+            tracing::warn!(key, "this setting changed, but takes effect only after a restart");
         }
         self.logs.set_level(new.log.level);
         self.state.ttl.store(Arc::new(ttl));
         self.audit.configure(new.audit.clone()).await;
-        // What needs a restart is compared with what is in force.
+        // Keep the old values of settings that need a restart, so that the next reload compares
+        // against what is in effect.
         let (old, mut now) = (&self.config, self.config.clone());
         now.log.level = new.log.level;
         now.audit = new.audit.clone();
@@ -110,10 +111,10 @@ impl Reload {
             };
             if let Err(error) = served.limit(&listener.edge.limits) {
                 let address = &served.address;
-                tracing::error!(%address, %error, "the old limits stay");
+                tracing::error!(%address, %error, "failed to apply the new listener limits; keeping the previous ones");
             }
         }
         self.config = now;
-        tracing::info!("the configuration was read again");
+        tracing::info!("reloaded the configuration");
     }
 }

@@ -1,11 +1,12 @@
-//! What ends the process or has it read its configuration again: signals, and a store that stopped.
+//! The main wait loop, which handles signals and an unexpected stop of the store.
 
 use tenure_edge::signals::{Signal, Signals};
 use tenure_raft::node::Node;
 
 use super::{RunError, reload::Reload};
 
-/// Waits for a reason to stop. SIGHUP reads configuration and certificates again.
+/// Waits for a stop signal or for the store to stop. SIGHUP reloads the configuration and
+/// certificates.
 pub(super) async fn until_stopped(
     mut signals: Signals,
     node: &Node,

@@ -246,7 +246,7 @@ impl HostLists {
     fn into_hosts(self) -> Result<Vec<Host>, String> {
         let count = self.names.len().max(self.ips.len());
         if count == 0 {
-            return Err("it names no host".to_owned());
+            return Err("no host is specified".to_owned());
         }
         let host = |index: usize| {
             let port = match self.ports.get(index).or(self.ports.first()) {

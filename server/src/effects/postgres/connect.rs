@@ -146,7 +146,7 @@ pub(super) async fn verify(server: &PostgresServer) -> Result<Option<Session>, L
     }
 }
 
-/// One place to connect to.
+/// A resolved address to connect to.
 enum Endpoint<'a> {
     /// An IP address, and the name that its certificate must have.
     Tcp(SocketAddr, &'a str),

@@ -1,5 +1,6 @@
-//! Calls to PostgreSQL servers, by the active node alone. Each connection that users have configured has a few sessions;
-//! while its server is away, one caller at a time finds out whether it is back, and the others are told at once.
+//! Executes calls to PostgreSQL servers, on the active node only. Each configured connection has a
+//! small pool of sessions. While a server is unreachable, one caller at a time probes it, and the
+//! others fail immediately.
 
 mod address;
 mod connect;
@@ -36,12 +37,12 @@ use crate::limits::{
     DATABASE_STATEMENT_MS_MAX,
 };
 
-const NO_ANSWER: &str = "no answer in time";
+const NO_ANSWER: &str = "timed out waiting for a response";
 
-/// Id of this cluster, which no snapshot brings into another one.
+/// This cluster's ID. Restoring a snapshot never copies it to another cluster.
 pub type ClusterId = [u8; 16];
 
-/// The sessions of this node.
+/// This node's session pools, one per connection.
 #[derive(Default)]
 pub struct Databases {
     pools: Mutex<BTreeMap<ConnectionKey, Arc<Pool>>>,
@@ -56,15 +57,15 @@ struct Pool {
     away: Mutex<Option<Away>>,
 }
 
-/// A server that wasn't reached.
+/// The backoff state of an unreachable server.
 struct Away {
     problem: String,
-    /// Until then nobody tries.
+    /// The earliest time for the next attempt.
     until: Instant,
     wait: Duration,
 }
 
-/// A session in use.
+/// A session that is checked out of its pool.
 struct InUse<'a> {
     session: Session,
     _place: SemaphorePermit<'a>,
@@ -75,7 +76,7 @@ fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Databases {
-    /// Makes a call.
+    /// Executes a call.
     pub async fn call(&self, call: &PostgresCall, deadline: Instant) -> PostgresAnswer {
         if matches!(call.work, PostgresWork::Try | PostgresWork::CheckAdmin) {
             return self.verify(call, deadline).await;
@@ -86,7 +87,7 @@ impl Databases {
             Err(problem) => return PostgresAnswer::Unreachable(problem),
         };
         let done = match &call.work {
-            // The session has just answered.
+            // Checking out the session has already verified the login.
             PostgresWork::LogIn | PostgresWork::Try | PostgresWork::CheckAdmin => Ok(()),
             PostgresWork::Run(changed) => {
                 let text = statements::change(changed);
@@ -126,7 +127,8 @@ impl Databases {
         }
     }
 
-    /// Whether the server takes this password; `None`: it can't be asked.
+    /// Returns whether the server accepts the configured password, or `None` if that cannot be
+    /// determined.
     pub async fn admits(&self, server: &PostgresServer, deadline: Instant) -> Option<bool> {
         let pool = lock(&self.pools).get(&server.connection).cloned();
         let cursor = pool.map(|pool| pool.cursor.clone()).unwrap_or_default();
@@ -137,7 +139,8 @@ impl Databases {
         }
     }
 
-    /// Makes a user for a lease, if it is in time when the server is told. Says also whether there is one now.
+    /// Creates the user for a lease, provided that `is_in_time` holds when the statements are sent.
+    /// Also returns whether the user may now exist.
     pub async fn create(
         &self,
         call: &PostgresCall,
@@ -162,9 +165,9 @@ impl Databases {
             Ok(()) => (PostgresAnswer::Done, Made::Yes),
             Err(Failed::Broken(problem)) => (PostgresAnswer::Unreachable(problem), Made::Maybe),
             Err(Failed::Late(problem)) => (PostgresAnswer::Unreachable(problem), Made::Yes),
-            // It is another one's.
+            // The existing user belongs to someone else.
             Err(Failed::Exists(problem)) => (PostgresAnswer::Refused(problem), Made::No),
-            // Statements that end their transaction may leave a user behind.
+            // Statements that end their own transaction may leave a user behind.
             Err(refused) => {
                 let problem = statements::without_password(refused.into_problem(), Some(user));
                 (PostgresAnswer::Refused(problem), Made::Yes)
@@ -172,10 +175,11 @@ impl Databases {
         }
     }
 
-    /// The users behind `after` that this connection of this cluster has made, as far as they bear its mark: a page of them.
+    /// Returns a page of the users, sorted after `after`, that carry the marker of this cluster and
+    /// connection.
     ///
     /// # Errors
-    /// The server can't be asked.
+    /// The query fails.
     pub async fn marked(
         &self,
         (server, cluster): (&PostgresServer, Option<ClusterId>),
@@ -190,8 +194,9 @@ impl Databases {
         found.map_err(Failed::into_problem)
     }
 
-    /// Changes a password, if it is in time when the server is told; a call that only logs in waits for whoever does.
-    /// Says also whether this attempt may have changed it.
+    /// Sets a password, provided that `is_in_time` holds when the statements are sent. A call that
+    /// only logs in waits for any rotation in progress. Also returns whether this attempt may have
+    /// changed the password.
     pub async fn rotate(
         &self,
         call: &PostgresCall,
@@ -219,16 +224,17 @@ impl Databases {
         }
     }
 
-    /// Forgets the sessions of a connection: the next call opens new ones.
+    /// Drops a connection's pool, so that the next call opens new sessions.
     pub fn reset(&self, connection: &ConnectionKey) {
         lock(&self.pools).remove(connection);
     }
 
-    /// Ends users, and says of each why it isn't gone, if it isn't. Where that takes long it says nothing of the last
-    /// ones: whoever can't be ended holds up nobody else for ever.
+    /// Revokes users. Returns one entry per user: `None` if it was revoked, or else the error. If
+    /// this takes too long, trailing users get no entry, so that users that cannot be revoked do
+    /// not block others indefinitely.
     ///
     /// # Errors
-    /// The server wasn't reached, or was busy with others.
+    /// The server is unreachable, or busy with other work.
     pub async fn end(
         &self,
         server: &PostgresServer,
@@ -268,7 +274,7 @@ impl Databases {
         Ok(results)
     }
 
-    /// Closes what nobody has used for long, and forgets servers without a session.
+    /// Closes sessions that have been idle too long, and drops unused pools.
     pub fn sweep(&self) {
         lock(&self.pools).retain(|_, pool| {
             let mut idle = lock(&pool.idle);
@@ -281,7 +287,7 @@ impl Databases {
         });
     }
 
-    /// Lets the next caller try a server that was away, whenever that was.
+    /// Ends a connection's backoff, so that the next caller tries the server immediately.
     pub fn try_again(&self, connection: &ConnectionKey) {
         if let Some(pool) = lock(&self.pools).get(connection)
             && let Some(away) = &mut *lock(&pool.away)
@@ -290,7 +296,7 @@ impl Databases {
         }
     }
 
-    /// Ends all sessions that nobody uses: this node is active no more.
+    /// Closes all idle sessions. Called when this node stops being active.
     pub fn close(&self) {
         lock(&self.pools).clear();
     }
@@ -302,7 +308,7 @@ impl Databases {
         {
             return Arc::clone(pool);
         }
-        // It is new, or was configured otherwise.
+        // The connection is new, or its configuration has changed.
         let pool = Arc::new(Pool {
             places: Semaphore::new(usize::try_from(server.connections_max).unwrap_or(1).max(1)),
             server: server.clone(),
@@ -316,8 +322,9 @@ impl Databases {
 }
 
 impl Pool {
-    /// Ends users in one transaction, and says why they aren't gone, if they aren't. A session that has just answered and
-    /// breaks over them counts as a refusal, too.
+    /// Revokes users in one transaction, and returns why that is incomplete, if it is. A working
+    /// session that breaks during the revocation counts as a failure of these users, not as an
+    /// outage.
     async fn end(&self, users: &[EndedUser]) -> Result<Option<Incomplete>, String> {
         // One statement timeout to wait for the lock, and two for the work.
         let most = Duration::from_millis(3 * DATABASE_STATEMENT_MS_MAX);
@@ -330,8 +337,8 @@ impl Pool {
 
     async fn session(&self, deadline: Instant) -> Result<InUse<'_>, String> {
         let place = timeout_at(deadline, self.places.acquire()).await;
-        let place = place.map_err(|_| "all connections are in use".to_owned())?;
-        let place = place.map_err(|_| "the connections are closed".to_owned())?;
+        let place = place.map_err(|_| "timed out waiting for a free database connection".to_owned())?;
+        let place = place.map_err(|_| "the connection pool is closed".to_owned())?;
         let in_use = |session| InUse {
             session,
             _place: place,
@@ -358,7 +365,7 @@ impl Pool {
                 Ok(in_use(session))
             }
             Err(LoginError { problem, .. }) => {
-                tracing::warn!(problem, "a database can't be reached");
+                tracing::warn!(problem, "failed to connect to the database");
                 *lock(&self.away) = Some(Away {
                     problem: problem.clone(),
                     until: Instant::now() + wait,
@@ -369,7 +376,8 @@ impl Pool {
         }
     }
 
-    /// Whether the caller may try to reach the server, and how long others wait if that fails.
+    /// Fails if the server is in backoff. Otherwise returns the backoff to apply if this attempt
+    /// fails.
     fn may_try(&self) -> Result<Duration, String> {
         let mut away = lock(&self.away);
         let Some(away) = &mut *away else {
@@ -379,7 +387,7 @@ impl Pool {
         if now < away.until {
             return Err(away.problem.clone());
         }
-        // One at a time.
+        // Hold off other callers while this one probes the server.
         away.until = now + away.wait;
         Ok((away.wait * 2).min(Duration::from_millis(DATABASE_RETRY_MS_MAX)))
     }

@@ -1,5 +1,6 @@
-//! Revokes database users: disables their logins, terminates their sessions, and then drops them or runs their
-//! revocation statements. The first two steps wait for no lock that a user can keep.
+//! Revokes database users: disables their logins, terminates their sessions, and then drops them or
+//! runs their revocation statements. The first two steps never wait for a lock that a user could
+//! hold indefinitely.
 
 use std::time::Duration;
 
@@ -145,8 +146,9 @@ impl Revocation<'_> {
         if !user.is_retry {
             return Ok(());
         }
-        // The failed attempt may have dropped the user and left its sessions. Nothing tells them from the sessions of
-        // other dropped users, so they are reported but not terminated.
+        // The failed attempt may have dropped the user and left its sessions. They are
+        // indistinguishable from the sessions of other dropped users, so they are reported but not
+        // terminated.
         let pids = self
             .sessions("usesysid IS NOT NULL AND usename IS NULL")
             .await?;
@@ -185,7 +187,7 @@ impl Revocation<'_> {
         }
     }
 
-    /// Describes a failure, and says so if it leaves a working credential.
+    /// Describes a failure, and notes if the user can still log in.
     async fn explain(&mut self, failed: Failed) -> Incomplete {
         let mut problem = failed.into_problem();
         if problem.contains(COMMIT_GUARD) {

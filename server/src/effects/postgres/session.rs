@@ -147,8 +147,8 @@ impl Session {
         Ok(read_only == "off")
     }
 
-    /// Returns the time, by the server's clock, after which the next transaction must not commit. Fails if the
-    /// caller's own time has run out when the server has fixed that time.
+    /// Returns the time, by the server's clock, after which the next transaction must not commit.
+    /// Fails if `is_in_time` no longer holds once the server has returned that time.
     async fn commit_deadline(
         &mut self,
         is_in_time: &(dyn Fn() -> bool + Sync),
@@ -157,7 +157,7 @@ impl Session {
         let time = self.value(&statements::deadline(), deadline).await?;
         match is_in_time() {
             true => Ok(time),
-            false => Err(Failed::Refused("it took too long".to_owned())),
+            false => Err(Failed::Refused("timed out before the statements could run".to_owned())),
         }
     }
 

@@ -16,11 +16,12 @@ use super::{
 use crate::limits::{DATABASE_STATEMENT_MS_MAX, DATABASE_TABLE_WAIT_MS_MAX, MARKED_USERS_PAGE};
 
 const EXPIRATION: &str = "{{expiration}}";
-/// What PostgreSQL keeps of a password begins so.
+/// The prefix of a password hash as PostgreSQL stores it.
 const KEPT_PASSWORD: &str = "SCRAM-SHA-256$";
-/// The code of an error that says that a user isn't made, since there is one of its name.
+/// The SQLSTATE raised when a user with the requested name already exists.
 pub(super) const EXISTS: &str = "TN001";
-/// A user may log in for so much longer than its lease lives: that begins when the user is there.
+/// A user's `VALID UNTIL` is this much later than its TTL implies, because the lease's TTL starts
+/// only after the user is created.
 const EXPIRATION_MARGIN_SECONDS: u64 = 15;
 
 /// Returns the settings of a new session. The server cancels slow work even if Tenure no longer waits for it.
@@ -87,8 +88,9 @@ pub(super) fn check_admin(connection: &ConnectionKey) -> String {
     )
 }
 
-/// What a user of a connection is marked with, so that it is known without its lease, and that for which lease it was
-/// made, and by which cluster. Nobody else can read a name out of it.
+/// Returns the marker that is stored in a user's comment. It identifies the cluster, connection and
+/// lease, so that the user can be found without its lease. It contains only IDs and keyed hashes,
+/// so it reveals no names.
 pub(super) fn mark(
     cluster: Option<ClusterId>,
     connection: &ConnectionKey,
@@ -100,7 +102,8 @@ pub(super) fn mark(
     format!("tenure:{cluster}:{connection}:{}", hex::encode(lease))
 }
 
-/// Asks for a page of the users whose mark begins so, and for what follows there.
+/// Returns a query for a page of the users whose marker starts with `mark`, each with the rest of
+/// its marker.
 pub(super) fn marked(mark: &str, after: &str) -> String {
     let (mark, after) = (escape_literal(mark), escape_literal(after));
     format!(
@@ -122,14 +125,16 @@ pub(super) fn set_password(statements: &Statements, commit_by: &str) -> Zeroizin
     Zeroizing::new(parts.concat())
 }
 
-/// A problem as it may be told: a server repeats what it can't read, which may be the password.
+/// Redacts the password from an error message. The server quotes input that it cannot parse, which
+/// may include the password.
 pub(super) fn without_password(problem: String, statements: Option<&Statements>) -> String {
     let password = statements.and_then(|statements| statements.password.as_ref());
     let Some(password) = password else {
         return problem;
     };
     if statements.is_some_and(|statements| statements.is_plain) {
-        // Of what is quoted there any part may be one of the password, written otherwise.
+        // Quoted text may be a fragment of the password or an escaped form of it, so drop all of
+        // it.
         let is_quote =
             |c: char| "\"'`\u{ab}\u{bb}\u{2018}\u{201a}\u{201c}\u{201e}\u{300c}".contains(c);
         if let Some((before, _)) = problem.split_once(is_quote) {
@@ -143,7 +148,7 @@ pub(super) fn without_password(problem: String, statements: Option<&Statements>)
     }
 }
 
-/// Changes a user.
+/// Returns the transaction that changes an existing user.
 pub(super) fn change(statements: &Statements) -> Zeroizing<String> {
     Zeroizing::new([lock_for_change().as_str(), &filled(statements)].concat())
 }
@@ -168,7 +173,7 @@ fn filled(statements: &Statements) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::new());
     let password = statements.password.as_ref();
     let password = password.map(|password| match statements.is_plain {
-        // It stands in single quotes.
+        // The placeholder is inside single quotes.
         true => Zeroizing::new(password.expose().replace('\'', "''")),
         false => Zeroizing::new(scram_sha_256(password.expose().as_bytes())),
     });
@@ -185,7 +190,7 @@ fn filled(statements: &Statements) -> Zeroizing<String> {
             *one = one.replace(EXPIRATION, &end_by_our_clock(ttl));
         }
         text.push_str(&one);
-        // Behind a comment, too.
+        // The line break ends a trailing comment.
         text.push_str("\n;\n");
     }
     if let Some(ttl) = statements.ttl.filter(|_| expires) {
