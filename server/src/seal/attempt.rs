@@ -1,20 +1,21 @@
-//! The shares that this node was given to open it. Those that it knows to be right stand apart from
-//! those that nobody can judge yet: what strangers make up never mixes with what holders give.
+//! The key shares submitted to unseal this node. Verified shares are kept apart from those that
+//! cannot be verified yet, so that fake shares from unauthenticated clients never mix with real
+//! ones.
 
 use std::net::IpAddr;
 
 use tenure_core::barrier::shamir::Share;
 
-/// How sure it is that a share is one of the cluster's.
+/// Whether a share is known to belong to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// Its digest is known.
+    /// Its digest matches one of the cluster's.
     Right,
-    /// It can't be told: there are no digests, or they may be those of before.
+    /// It cannot be verified: there are no digests, or they may predate a rekey.
     Unjudged,
 }
 
-/// Shares that were given so far.
+/// The shares submitted so far.
 #[derive(Default)]
 pub(super) struct Attempt {
     right: Vec<Given>,
@@ -27,8 +28,9 @@ struct Given {
 }
 
 impl Attempt {
-    /// Takes a share. Gives those of its kind, once there are enough of them: right ones stay here until they
-    /// are judged, the others leave, so that what comes meanwhile isn't mixed with them.
+    /// Adds a share. Once its group reaches the threshold, returns that group's shares. Verified
+    /// shares stay until they have been tried. Unverified ones are removed, so that later
+    /// submissions do not mix with them.
     pub(super) fn add(
         &mut self,
         share: Share,
@@ -37,7 +39,7 @@ impl Attempt {
         threshold: u8,
     ) -> Option<Vec<Share>> {
         let given = self.of(standing);
-        // The same share again is no progress.
+        // A duplicate share does not count.
         if !given.iter().any(|known| known.share == share) {
             given.push(Given { share, by });
         }
@@ -51,29 +53,30 @@ impl Attempt {
         Some(complete)
     }
 
-    /// Drops what was right and isn't any more: the shares were made anew meanwhile.
+    /// Drops verified shares that a rekey has made invalid.
     pub(super) fn judge_again(&mut self, is_right: impl Fn(&Share) -> bool) {
         self.right.retain(|given| is_right(&given.share));
     }
 
-    /// Drops these shares: they were judged.
+    /// Drops shares that have been tried.
     pub(super) fn judged(&mut self, shares: &[Share]) {
         self.right.retain(|given| !shares.contains(&given.share));
         self.unjudged.retain(|given| !shares.contains(&given.share));
     }
 
-    /// Drops everything.
+    /// Drops all shares.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Drops what came from this address. Nobody takes back what others gave.
+    /// Drops the shares that were submitted from this address. A client cannot reset other clients'
+    /// shares.
     pub(super) fn take_back(&mut self, by: Option<IpAddr>) {
         self.right.retain(|given| given.by != by);
         self.unjudged.retain(|given| given.by != by);
     }
 
-    /// How many distinct shares count.
+    /// Returns the number of distinct shares in the larger group.
     pub(super) fn progress(&self) -> u8 {
         let counted = self.right.len().max(self.unjudged.len());
         u8::try_from(counted).unwrap_or(u8::MAX)
@@ -108,7 +111,7 @@ mod tests {
         assert!(give(1, Standing::Right).is_none());
         assert!(give(9, Standing::Unjudged).is_none());
         assert!(give(2, Standing::Right).is_none());
-        assert!(give(2, Standing::Right).is_none(), "the same again");
+        assert!(give(2, Standing::Right).is_none(), "a duplicate must not count");
         let complete = give(3, Standing::Right).unwrap();
         assert!(complete == [share(1), share(2), share(3)]);
         attempt.judge_again(|given| *given != share(2));
@@ -123,7 +126,7 @@ mod tests {
         let mut give = |of: u8| attempt.add(share(of), Standing::Unjudged, at(of), 2);
         assert!(give(1).is_none());
         assert!(give(2).unwrap() == [share(1), share(2)]);
-        assert!(give(3).is_none(), "a set of its own");
+        assert!(give(3).is_none(), "a new set must start");
         assert!(give(4).unwrap() == [share(3), share(4)]);
     }
 

@@ -26,18 +26,18 @@ use crate::{
 
 /// Interval at which the node's seal and leadership state is polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How often a node without a cluster is looked at.
+/// Interval at which an uninitialized node checks whether it has joined a cluster.
 const JOINED_EVERY: Duration = Duration::from_millis(50);
 
-/// What a provider's failure is to a caller.
+/// Converts a provider error into an API error.
 pub fn provider_failed(error: ProviderError) -> Error {
     Error::new(Code::Unavailable, "SEAL_PROVIDER", error.to_string())
 }
 
-/// Has a provider open what is stored.
+/// Decrypts the stored root key with a provider.
 ///
 /// # Errors
-/// Another kind of provider sealed it, or this one doesn't open it.
+/// The key was encrypted by another type of provider, or decryption fails.
 pub async fn open_stored(
     provider: &dyn Provider,
     stored: &StoredRootKey,
@@ -49,23 +49,24 @@ pub async fn open_stored(
     Err(Error::new(Code::FailedPrecondition, "OTHER_SEAL", message))
 }
 
-/// Has a provider seal the root key, and open it again: what it made may become the only copy.
+/// Encrypts the root key with a provider, and verifies that it decrypts again, because the result
+/// may become the only copy.
 ///
 /// # Errors
-/// The provider fails, or opens another key than it sealed.
+/// The provider fails, or decrypts to a different key.
 pub async fn seal_checked(provider: &dyn Provider, root: &RootKey) -> Result<StoredRootKey, Error> {
     let stored = provider.seal(root).await.map_err(provider_failed)?;
     let opened = open_stored(provider, &stored).await?;
     if opened == *root {
         return Ok(stored);
     }
-    let message = "the provider opens another key than the one that it sealed";
+    let message = "the seal provider decrypted the root key to a different key than it encrypted";
     Err(Error::new(Code::Unavailable, "SEAL_PROVIDER", message))
 }
 
 fn other_provider(of_cluster: &str, of_node: &str) -> String {
     format!(
-        "the cluster is opened by seal {of_cluster:?}, and the configuration has seal {of_node:?}"
+        "the cluster uses seal {of_cluster:?}, but the configuration has seal {of_node:?}"
     )
 }
 
@@ -83,16 +84,16 @@ impl Backoff {
         let ms = self.0;
         self.0 = (ms * 2).min(SEAL_RETRY_MS_MAX);
         let spread = u64::from(u16::from_be_bytes(random::array(&mut SystemRandom)));
-        // Between one half and the whole.
+        // Between half of the nominal delay and all of it.
         Duration::from_millis(ms / 2 + ms / 2 * spread / u64::from(u16::MAX))
     }
 }
 
 impl Sealer {
-    /// Whether the `seal` stanza is that of the cluster to which this node belongs.
+    /// Checks that the `seal` stanza matches the seal of this node's cluster.
     ///
     /// # Errors
-    /// It isn't, or the state can't be read: for people.
+    /// A message for the operator, if they differ or the state cannot be read.
     pub fn check_stanza(&self) -> Result<(), String> {
         if !self.node.is_initialized() {
             return Ok(());
@@ -104,11 +105,11 @@ impl Sealer {
                 Err(other_provider(&stored.provider, provider.kind()))
             }
             (Some(stored), None) => Err(format!(
-                "the cluster is opened by seal {:?}, and the configuration has no seal stanza",
+                "the cluster uses seal {:?}, but the configuration has no seal stanza",
                 stored.provider
             )),
             (None, Some(provider)) if config.is_some() => Err(format!(
-                "the cluster is opened by key shares, and the configuration has seal {:?}",
+                "the cluster is unsealed with key shares, but the configuration has seal {:?}",
                 provider.kind()
             )),
             _ => Ok(()),
@@ -144,7 +145,7 @@ impl Sealer {
                 continue;
             }
             if std::mem::take(&mut was_unsealed) {
-                tracing::info!("this node was sealed: its provider opens it again soon");
+                tracing::info!("this node was sealed; auto-unseal will unseal it again shortly");
                 sleep(Duration::from_millis(SEAL_REOPEN_AFTER_MS)).await;
             }
             match self.open_by(provider).await {
@@ -160,7 +161,7 @@ impl Sealer {
 
     /// Unseals the node. Returns `false` if it does not belong to a cluster yet.
     async fn open_by(&self, provider: &dyn Provider) -> Result<bool, Error> {
-        // Init opens and closes the store in between.
+        // Do not run during init, which briefly marks the store as unsealed.
         let _one_at_a_time = self.attempt.lock().await;
         if !self.node.is_initialized() {
             return Ok(false);
@@ -168,13 +169,13 @@ impl Sealer {
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let _ = self.node.read(Consistency::Quorum, deadline).await;
         let Some(stored) = self.stored()? else {
-            // Not replicated yet, or never to be.
+            // Either the key has not been replicated yet, or the cluster has no provider.
             return match self.config()? {
                 None => Ok(false),
                 Some(_) => Err(Error::new(
                     Code::FailedPrecondition,
                     "OTHER_SEAL",
-                    "the cluster is opened by key shares: the seal stanza has to go",
+                    "the cluster is unsealed with key shares; remove the seal stanza",
                 )),
             };
         };

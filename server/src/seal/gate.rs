@@ -1,7 +1,9 @@
-//! How a new node proves that it belongs here: by the shares of its operator, or by the provider that
-//! opens nodes. The cluster keeps nothing of an exchange, and gives nothing away in it: a provider is
-//! asked to open a random key that is good for this exchange alone, and the stored root key goes to
-//! members.
+//! The challenge-response exchange with which a joining node proves that it may join, using either
+//! key shares or the cluster's seal provider.
+//!
+//! The cluster stores no state for an exchange and reveals no long-term secret in it. With a
+//! provider, the joining node decrypts a short-lived random key that is only good for joining. The
+//! stored root key is replicated only to members.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -30,53 +32,53 @@ use tonic::Status;
 use super::{Keys, Unsealed, auto_unseal::open_stored, provider::Provider};
 use crate::random::SystemRandom;
 
-/// How long a random key that the provider sealed is asked for again: strangers must not be able to keep
-/// a provider busy.
+/// How long a provider-encrypted random key is reused, so that unauthenticated clients cannot flood
+/// the provider with requests.
 const PROVIDER_KEY_AGE_MAX: Duration = Duration::from_millis(CHALLENGE_WINDOW_MS);
-/// How long its failure is an answer to others, for the same reason.
+/// How long a provider failure is cached, for the same reason.
 const PROVIDER_FAILURE_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// First byte of a challenge: how the rest is to be read.
+/// The first byte of a challenge, which identifies its format.
 const CHALLENGE_FORMAT: u8 = 1;
 
 /// The error for a challenge in an unknown layout.
 pub(super) const UNREADABLE_CHALLENGE: &str = "the cluster's join challenge is malformed or from an \
     incompatible release: run the same release on the cluster and on this node";
 
-/// A challenge taken apart; `None` if it is malformed, or of another version.
+/// Decodes a challenge. Returns `None` if it is malformed or has another format.
 fn read(challenge: &[u8]) -> Option<JoinChallenge> {
     let (format, rest) = challenge.split_first()?;
     (*format == CHALLENGE_FORMAT).then(|| JoinChallenge::decode(rest).ok())?
 }
 
-/// The cluster's side.
+/// The cluster's side of the join exchange.
 pub struct Gate {
     keys: Arc<Keys>,
     provider: Option<Arc<dyn Provider>>,
     join_token_required: bool,
-    /// The last question to the provider.
+    /// The most recent request to the provider.
     asked: Mutex<Option<Question>>,
 }
 
-/// What comes of a question to the provider; nothing yet while it is asked. All who need the answer wait for
-/// the same one.
+/// A request to the provider, which all callers share. Its value is `None` while it is in progress.
 type Question = watch::Receiver<Option<Answered>>;
 
-/// What the provider said, and when.
+/// The result of a provider request, and when it completed.
 #[derive(Clone)]
 struct Answered {
     at: Instant,
     key: Result<ProviderKey, Status>,
 }
 
-/// A random key, and what the provider made of it.
+/// A random key, and its encryption by the provider.
 #[derive(Clone)]
 struct ProviderKey {
     key: RootKey,
     sealed: Bytes,
 }
 
-/// Has the provider seal a random key, in a task of its own: whoever asked for it may go.
+/// Encrypts a new random key with the provider. This runs in its own task, so that it completes
+/// even if the caller disconnects.
 fn ask(provider: Arc<dyn Provider>) -> Question {
     let (answer, question) = watch::channel(None);
     tokio::spawn(async move {
@@ -94,20 +96,20 @@ fn ask(provider: Arc<dyn Provider>) -> Question {
     question
 }
 
-/// Whether a question needn't be asked again.
+/// Returns whether a provider request is still in progress, or recent enough to reuse.
 fn is_in_force(question: &Question) -> bool {
     match &*question.borrow() {
         Some(Answered { at, key: Ok(_) }) => at.elapsed() < PROVIDER_KEY_AGE_MAX,
         Some(Answered { at, key: Err(_) }) => at.elapsed() < PROVIDER_FAILURE_AGE_MAX,
-        // Unless whoever asked it broke off.
+        // In progress, unless its task has died.
         None => question.has_changed().is_ok(),
     }
 }
 
 fn token_required() -> Status {
     Status::failed_precondition(
-        "this cluster lets new nodes in by a join token alone (join_token_required): make one with \
-         `tenure operator raft join-token`",
+        "this cluster requires a join token (join_token_required); create one with `tenure \
+         operator raft join-token`",
     )
 }
 
@@ -116,7 +118,8 @@ fn sealed() -> Status {
 }
 
 impl Gate {
-    /// A gate that opens with these keys; with a join token alone, if that is required.
+    /// Creates a gate that uses these keys. If `join_token_required` is set, it rejects every
+    /// challenge.
     pub fn new(
         keys: Arc<Keys>,
         provider: Option<Arc<dyn Provider>>,
@@ -132,7 +135,7 @@ impl Gate {
 
     async fn provider_key(&self) -> Result<ProviderKey, Status> {
         let provider = self.provider.as_ref();
-        let provider = provider.ok_or_else(|| Status::internal("this node has no provider"))?;
+        let provider = provider.ok_or_else(|| Status::internal("this node has no seal provider"))?;
         let mut question = {
             let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
             let known = asked.as_ref().filter(|question| is_in_force(question));
@@ -142,14 +145,14 @@ impl Gate {
         let answered = question.wait_for(Option::is_some).await;
         let answered = answered.ok().and_then(|answered| answered.clone());
         answered.map_or_else(
-            || Err(Status::unavailable("the provider could not be asked")),
+            || Err(Status::unavailable("the request to the seal provider failed unexpectedly")),
             |answered| answered.key,
         )
     }
 }
 
-/// The key of one exchange: that of the root key, or that of the random key which the challenge brings
-/// back.
+/// Returns the join key for an exchange, derived either from the root key or from the random key
+/// that the challenge carries.
 fn key_of_exchange(
     keys: &Unsealed,
     challenge: &JoinChallenge,
@@ -168,7 +171,7 @@ impl JoinGate for Gate {
         if self.join_token_required {
             return Err(token_required());
         }
-        let failed = |_| Status::internal("the challenge could not be made");
+        let failed = |_| Status::internal("failed to create the join challenge");
         let keys = self.keys.get().ok_or_else(sealed)?;
         let expires = UnixMillis::new(now_ms.saturating_add(CHALLENGE_WINDOW_MS));
         let challenge = if keys.guard.has_provider {
@@ -214,7 +217,7 @@ impl JoinGate for Gate {
         });
         verified
             .map(drop)
-            .ok_or_else(|| Status::permission_denied("the proof was refused"))
+            .ok_or_else(|| Status::permission_denied("invalid response to the join challenge"))
     }
 
     fn prove(
@@ -239,14 +242,13 @@ impl JoinGate for Gate {
             tracing::warn!(
                 name,
                 address,
-                "a new node was let in because the seal's provider opens for it; \
-                 join_token_required forbids that"
+                "admitted a new node that has access to the seal provider"
             );
         } else {
             tracing::info!(
                 name,
                 address,
-                "a new node was let in by the quorum's shares"
+                "admitted a new node that was given a threshold of key shares"
             );
         }
     }
@@ -256,16 +258,16 @@ fn answer_of(bytes: &[u8]) -> Option<Answer> {
     bytes.try_into().ok().map(Secret::new)
 }
 
-/// What a cluster wants to see of a node that wants to join.
+/// What a cluster requires from a joining node.
 pub(super) enum Wanted {
-    /// Shares: so many there are, so many are needed, and these they are.
+    /// Key shares: their count, the threshold and their digests.
     Shares(u8, u8, Option<ShareDigests>),
-    /// That its provider opens this.
+    /// Decrypting this key with the node's provider.
     Provider(StoredRootKey),
 }
 
 impl Wanted {
-    /// What a challenge asks for; `None` if it can't be understood.
+    /// Returns what a challenge requires, or `None` if it is malformed.
     pub(super) fn by(challenge: &Bytes) -> Option<Self> {
         let challenge = read(challenge)?;
         if !challenge.provider_key.is_empty() {
@@ -309,12 +311,14 @@ fn understood(challenge: &[u8]) -> Result<JoinChallenge, JoinError> {
     read(challenge).ok_or_else(unknown)
 }
 
-/// The joining side, with the root key that the shares gave.
+/// The joining side, using the root key reconstructed from key shares.
 pub(super) struct SharesSolver(JoinKey);
 
 impl SharesSolver {
+    /// Derives the join key from the root key.
+    ///
     /// # Errors
-    /// The join key could not be derived.
+    /// Key derivation fails.
     pub(super) fn new(root: &RootKey) -> Result<Self, tenure_core::barrier::join::JoinError> {
         JoinKey::derive(root).map(Self)
     }
@@ -331,10 +335,10 @@ impl ChallengeSolver for SharesSolver {
     }
 }
 
-/// The joining side, with a provider.
+/// The joining side, using the seal provider.
 pub(super) struct ProviderSolver {
     provider: Arc<dyn Provider>,
-    /// The key of the exchange that is under way.
+    /// The join key of the current exchange.
     join: Mutex<Option<JoinKey>>,
 }
 
@@ -375,7 +379,7 @@ mod tests {
     use super::*;
     use crate::seal::provider::ProviderError;
 
-    /// Takes a second to answer, and counts the questions.
+    /// A provider that takes a second to respond and counts its calls.
     #[derive(Default)]
     struct Slow {
         asked: AtomicUsize,
@@ -405,20 +409,20 @@ mod tests {
         }
 
         async fn open(&self, _stored: &StoredRootKey) -> Result<RootKey, ProviderError> {
-            unreachable!("the gate opens nothing")
+            unreachable!("the gate never decrypts")
         }
 
         async fn is_outdated(&self, _stored: &StoredRootKey) -> Result<bool, ProviderError> {
-            unreachable!("the gate rewraps nothing")
+            unreachable!("the gate never rewraps")
         }
 
         async fn keep(&self) -> Result<Duration, ProviderError> {
-            unreachable!("the gate keeps nothing usable")
+            unreachable!("the gate never renews credentials")
         }
     }
 
-    /// However many strangers ask for a challenge, and however soon they go: the provider is asked once
-    /// at a time, and once in a while, also when it fails.
+    /// However many clients request a challenge, and however soon they disconnect, there is at most
+    /// one provider request at a time, and its result is cached even if it fails.
     #[tokio::test(start_paused = true)]
     async fn strangers_can_not_keep_a_provider_busy() {
         let provider = Arc::new(Slow::default());

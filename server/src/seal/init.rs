@@ -1,5 +1,6 @@
-//! Init: makes a cluster of this node, a root key, its shares and the first root token, and
-//! shows them once. The node is sealed afterwards.
+//! Initializes a cluster with this node as its first member. It generates the root key, the key
+//! shares and the first root token, and returns the shares and the token once. The node stays
+//! sealed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -33,41 +34,41 @@ use crate::{
     state::{StateView, transaction},
 };
 
-/// How long a new cluster may take to elect its only node.
+/// The timeout for a new cluster to elect its only node.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
 
-/// What init shows, once.
+/// The secrets that init returns, only once.
 pub struct InitKeys {
-    /// The shares: of the root key, or of the recovery key where a provider keeps that one. Encrypted,
-    /// if that was asked for.
+    /// The shares of the root key, or of the recovery key if a provider is configured. They are
+    /// PGP-encrypted if that was requested.
     pub shares: Vec<Secret<Vec<u8>>>,
     /// Whether they are recovery shares.
     pub recovery: bool,
-    /// The first root token; a PGP message in base64 if that was asked for.
+    /// The first root token, or a base64 PGP message that contains it if that was requested.
     pub root_token: Secret<String>,
 }
 
-/// How the keys of a new cluster are to be split and shown. One of both splits is given: it depends
-/// on who opens its nodes.
+/// How to split and encrypt a new cluster's keys. The recovery fields apply with a seal provider,
+/// and the other share fields without one.
 #[derive(Clone, Debug, Default)]
 pub struct InitPlan {
-    /// Number of shares of the root key.
+    /// The number of root key shares.
     pub shares: u32,
-    /// How many of them open a node.
+    /// The number of shares required to unseal a node.
     pub threshold: u32,
-    /// Number of shares of the recovery key.
+    /// The number of recovery key shares.
     pub recovery_shares: u32,
-    /// How many of them are a quorum.
+    /// The number of recovery shares required to authorize an operation.
     pub recovery_threshold: u32,
-    /// OpenPGP public keys to show the shares of the root key under, one for each; or none.
+    /// OpenPGP public keys to encrypt the root key shares to: one per share, or none.
     pub pgp_keys: Vec<Vec<u8>>,
-    /// The same for the shares of the recovery key.
+    /// OpenPGP public keys to encrypt the recovery shares to: one per share, or none.
     pub recovery_pgp_keys: Vec<Vec<u8>>,
-    /// OpenPGP public key to show the root token under; empty: none.
+    /// The OpenPGP public key to encrypt the root token to, or empty for none.
     pub root_token_pgp_key: Vec<u8>,
 }
 
-/// How the keys are split and shown.
+/// A validated [`InitPlan`], with its PGP keys parsed.
 struct Split {
     shares: u8,
     threshold: u8,
@@ -76,13 +77,14 @@ struct Split {
 }
 
 impl InitPlan {
-    /// Shares and threshold of the key that is split.
+    /// Validates the plan, and returns the share count and threshold that apply.
     fn checked(&self, has_provider: bool) -> Result<(u8, u8), Error> {
         let (shares, threshold, prefix) = if has_provider {
             if (self.shares, self.threshold) != (0, 0) || !self.pgp_keys.is_empty() {
                 return Err(Error::invalid_argument(
-                    "secret_shares, secret_threshold, pgp_keys: a provider opens this node: give \
-                     recovery_shares, recovery_threshold and recovery_pgp_keys",
+                    "secret_shares, secret_threshold and pgp_keys do not apply with \
+                     auto-unseal; use recovery_shares, recovery_threshold and \
+                     recovery_pgp_keys",
                 ));
             }
             let (shares, threshold) = (self.recovery_shares, self.recovery_threshold);
@@ -91,15 +93,15 @@ impl InitPlan {
             let is_given = (self.recovery_shares, self.recovery_threshold) != (0, 0);
             if is_given || !self.recovery_pgp_keys.is_empty() {
                 return Err(Error::invalid_argument(
-                    "recovery_shares, recovery_threshold, recovery_pgp_keys: no provider opens this \
-                     node: there is no seal stanza",
+                    "recovery_shares, recovery_threshold and recovery_pgp_keys require \
+                     auto-unseal, but this node has no seal stanza",
                 ));
             }
             (self.shares, self.threshold, "secret_")
         };
         let number = |field: &str, value: u32| {
             u8::try_from(value)
-                .map_err(|_| Error::invalid_argument(format!("{prefix}{field}: at most 255")))
+                .map_err(|_| Error::invalid_argument(format!("{prefix}{field} must be at most 255")))
         };
         let shares = number("shares", shares)?;
         let threshold = number("threshold", threshold)?;
@@ -108,9 +110,9 @@ impl InitPlan {
         Ok((shares, threshold))
     }
 
-    /// The same, with the keys read.
+    /// Parses the plan's PGP keys.
     async fn ready(self, shares: u8, threshold: u8, has_provider: bool) -> Result<Split, Error> {
-        // Nothing is replicated yet that could tell the time.
+        // There is no cluster time yet, so use the wall clock.
         let now = UnixMillis::new(SystemClock.wall_ms());
         let (field, keys) = if has_provider {
             ("recovery_pgp_keys", self.recovery_pgp_keys)
@@ -127,7 +129,7 @@ impl InitPlan {
 }
 
 impl Split {
-    /// The root token as it is shown.
+    /// Returns the root token, encrypted if a PGP key was given.
     fn shown(&self, token: &TokenId) -> Result<Secret<String>, Error> {
         let text = token.expose();
         let Some(key) = &self.of_token else {
@@ -140,11 +142,11 @@ impl Split {
 }
 
 impl Sealer {
-    /// Initialises the cluster with this node as its first member.
+    /// Initializes the cluster with this node as its first member.
     ///
     /// # Errors
-    /// INVALID_ARGUMENT for an impossible split or a PGP key that can't be used,
-    /// FAILED_PRECONDITION if there is a cluster already.
+    /// INVALID_ARGUMENT for an invalid share count, threshold or PGP key. FAILED_PRECONDITION if
+    /// the cluster is already initialized.
     pub async fn init(&self, plan: InitPlan) -> Result<InitKeys, Error> {
         self.init_with(plan, None).await
     }
@@ -176,14 +178,14 @@ impl Sealer {
             return Err(already_initialized());
         }
         match self.node.bootstrap().await {
-            // A member already: of a cluster that init has not reached yet.
+            // Already a member, of a cluster whose initialization did not complete.
             Ok(()) | Err(StartError::Initialized) => {}
             Err(error) => {
-                tracing::error!(%error, "the cluster could not be made");
-                return Err(Error::internal("the cluster could not be made"));
+                tracing::error!(%error, "failed to bootstrap the cluster");
+                return Err(Error::internal("failed to bootstrap the cluster"));
             }
         }
-        // Raft may lead and write for a moment; the server itself stays sealed throughout.
+        // Let Raft lead and commit briefly. The server itself stays sealed throughout.
         self.node.set_unsealed(true).await;
         let made = self.found(&split, root, stored, root_token).await;
         self.node.set_unsealed(false).await;
@@ -237,7 +239,7 @@ impl Sealer {
         let (reads, root_token) = {
             let state = StateView(self.node.view()?);
             let view = View::new(&state, &barrier);
-            // The opening entry is applied here, so that this is the truth.
+            // This term's first entry has been applied, so the local state is current.
             if read_plain::<SealConfigs>(&state, &())?.is_some() {
                 return Err(already_initialized());
             }
@@ -271,6 +273,6 @@ fn already_initialized() -> Error {
     Error::new(
         Code::FailedPrecondition,
         "ALREADY_INITIALIZED",
-        "the cluster is initialized already",
+        "the cluster is already initialized",
     )
 }

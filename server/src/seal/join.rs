@@ -1,5 +1,5 @@
-//! How a node without a cluster finds one: by the addresses of its configuration, with a
-//! join token, or by collecting shares for the proof of the quorum.
+//! Joins an uninitialized node to a cluster through the `retry_join` addresses, using a join token,
+//! the seal provider or key shares.
 
 use std::{
     sync::{Arc, PoisonError},
@@ -22,19 +22,19 @@ use crate::{
     error::Error,
 };
 
-/// How soon the addresses are tried again.
+/// The delay between join attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How soon a cluster that refused is asked again.
+/// The delay after the cluster has rejected a join.
 const REFUSED_AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// How often the same refusal is logged.
+/// The interval at which the same rejection is logged again.
 const TELL_AGAIN_AFTER: Duration = Duration::from_secs(60);
-/// How long a member may take to tell its peer address.
+/// The timeout for requesting the leader's peer address from a member.
 const ASK_WAIT: Duration = Duration::from_secs(10);
-/// Largest join token file, bytes.
+/// The maximum size of a join token file, in bytes.
 const JOIN_TOKEN_BYTES_MAX: u64 = 64 << 10;
 
 impl Sealer {
-    /// Follows `retry_join` of the configuration until the node belongs to a cluster.
+    /// Tries the `retry_join` addresses until the node belongs to a cluster.
     pub async fn retry_join(&self) {
         if self.retry_join.is_empty() {
             return;
@@ -42,7 +42,7 @@ impl Sealer {
         let mut told: Option<(String, Instant)> = None;
         while !self.node.is_initialized() {
             let Err(error) = self.try_to_join().await else {
-                // Shares are collected now, or it is a member.
+                // The node has joined, or is now waiting for key shares.
                 sleep(RETRY_AFTER).await;
                 continue;
             };
@@ -55,13 +55,13 @@ impl Sealer {
             });
             match is_refused {
                 true if is_news => {
-                    tracing::warn!("the cluster could not be joined: {}", error.message);
+                    tracing::warn!("failed to join the cluster: {}", error.message);
                     told = Some((error.message, Instant::now()));
                 }
                 true => {}
-                false => tracing::debug!(reason = error.reason, "no cluster answers yet"),
+                false => tracing::debug!(reason = error.reason, "no cluster member is reachable yet"),
             }
-            // A no isn't over at once.
+            // A rejection is unlikely to be resolved quickly.
             sleep(if is_refused {
                 REFUSED_AGAIN_AFTER
             } else {
@@ -73,7 +73,7 @@ impl Sealer {
         tracing::info!("this node belongs to a cluster");
     }
 
-    /// Asks each target once.
+    /// Tries each target once.
     async fn try_to_join(&self) -> Result<(), Error> {
         let mut refused = Ok(());
         for target in &self.retry_join {
@@ -83,7 +83,7 @@ impl Sealer {
             let token = match read_token(file).await {
                 Ok(token) => token,
                 Err(error) => {
-                    tracing::debug!(%error, "the join token file can't be read");
+                    tracing::debug!(%error, "failed to read the join token file");
                     continue;
                 }
             };
@@ -103,12 +103,11 @@ impl Sealer {
         self.join_by_quorum(addresses.collect()).await
     }
 
-    /// Asks a cluster for its challenge, to learn how many shares are to be collected; the
-    /// shares that come then prove the quorum. Where a provider opens nodes, it proves at once that
-    /// this node belongs there.
+    /// Fetches a cluster's join challenge. With key shares, it stores the threshold, and the node
+    /// joins once enough shares are submitted. With a seal provider, the node joins immediately.
     ///
     /// # Errors
-    /// The node belongs to a cluster already, none of the addresses answers, or the cluster refuses.
+    /// The node already belongs to a cluster, no address responds, or the cluster rejects the join.
     pub async fn join_by_quorum(&self, addresses: Vec<String>) -> Result<(), Error> {
         if self.node.is_initialized() {
             return Err(Error::from(&JoinError::Initialized));
@@ -124,13 +123,12 @@ impl Sealer {
             }
             (Wanted::Shares(..), Some(_)) => {
                 return Err(other_seal(
-                    "that cluster is opened by key shares: this node's seal stanza \
-                     has to go",
+                    "the cluster is unsealed with key shares; remove this node's seal stanza",
                 ));
             }
             (Wanted::Provider(stored), None) => {
                 let message = format!(
-                    "that cluster is opened by seal {:?}: this node needs the same stanza",
+                    "the cluster uses seal {:?}; this node needs the same seal stanza",
                     stored.provider
                 );
                 return Err(other_seal(message));
@@ -154,14 +152,15 @@ fn other_seal(message: impl Into<String>) -> Error {
     Error::new(Code::FailedPrecondition, "OTHER_SEAL", message)
 }
 
-/// The peer address of the cluster that a client address (URL) leads to. A node without TLS is
-/// asked for it; of another one, the peer port is the one after its port, as in `retry_join`.
+/// Returns the peer address for a member's client URL. Without TLS, the member is queried for the
+/// leader's peer address. With TLS, the peer port is assumed to be the next port, as in
+/// `retry_join`.
 ///
 /// # Errors
-/// It is no address, or no member answers there.
+/// The URL is invalid, or no member responds there.
 pub async fn peer_address_of(api_address: &str) -> Result<String, Error> {
     let wrong = |problem: &dyn std::fmt::Display| {
-        Error::invalid_argument(format!("leader_api_address: {problem}"))
+        Error::invalid_argument(format!("invalid leader_api_address: {problem}"))
     };
     let api = ApiUrl::parse(api_address).map_err(|error| wrong(&error))?;
     let at = api.host_port();
@@ -174,23 +173,23 @@ pub async fn peer_address_of(api_address: &str) -> Result<String, Error> {
     let endpoint = Endpoint::from_shared(format!("http://{at}"));
     let endpoint = endpoint.map_err(|error| wrong(&error))?.timeout(ASK_WAIT);
     let channel = endpoint.connect_timeout(ASK_WAIT).connect().await;
-    let channel = channel.map_err(|_| unreachable(format!("{at}: no connection")))?;
+    let channel = channel.map_err(|_| unreachable(format!("{at}: failed to connect")))?;
     let mut client = SealServiceClient::new(channel);
     let asked = client.get_seal_status(v1::GetSealStatusRequest {});
     let status = asked
         .await
-        .map_err(|_| unreachable(format!("{at}: no answer")))?;
+        .map_err(|_| unreachable(format!("{at}: failed to get the seal status")))?;
     let ha = status.into_inner().status.and_then(|status| status.ha);
     let peer = ha.map_or_else(String::new, |ha| ha.leader_cluster_address);
     match peer.is_empty() {
-        true => Err(unreachable(format!("{at}: it knows no leader"))),
+        true => Err(unreachable(format!("{at}: the node has no known leader"))),
         false => Ok(peer),
     }
 }
 
 async fn read_token(path: &std::path::Path) -> std::io::Result<Zeroizing<String>> {
     if tokio::fs::metadata(path).await?.len() > JOIN_TOKEN_BYTES_MAX {
-        return Err(std::io::Error::other("the file is too large for a token"));
+        return Err(std::io::Error::other("the file is too large to be a join token"));
     }
     Ok(Zeroizing::new(tokio::fs::read_to_string(path).await?))
 }

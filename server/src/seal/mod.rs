@@ -1,9 +1,9 @@
-//! The seal of this node: init, unseal with progress and nonce, seal, and the join of a node
-//! whose operator holds the quorum. Shares are kept in memory alone, and only until there
-//! are enough of them.
+//! This node's seal: initialization, unsealing with key shares, sealing, and joining a cluster by
+//! proving knowledge of the root key. Submitted shares are held only in memory, and only until the
+//! threshold is reached.
 //!
-//! **Invariant:** what isn't a share of the cluster counts for nothing, as far as the cluster can
-//! tell, and nothing here survives a restart.
+//! **Invariant:** a share that is known not to belong to the cluster is never counted, and nothing
+//! here survives a restart.
 
 mod attempt;
 mod attempts;
@@ -56,30 +56,32 @@ use crate::{
     state::{Guard, Keys, StateView, Unsealed},
 };
 
-/// Bytes of an unsplit root key.
+/// The size of the root key, in bytes.
 const ROOT_KEY_BYTES: usize = 32;
-/// How long a node that may reach a leader tries to catch up before it judges the shares.
+/// How long a node tries to catch up with a leader before it verifies key shares.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
-/// The seal of one node.
+/// A node's seal.
 pub struct Sealer {
     node: Node,
     keys: Arc<Keys>,
     cluster_name: String,
     retry_join: Vec<RetryJoin>,
-    /// Who opens this node, if shares don't.
+    /// The auto-unseal provider, if one is configured.
     provider: Option<Arc<dyn Provider>>,
-    /// One init, opening or reset at a time. Nobody holds it while shares are tried out that may be made up.
+    /// The submitted shares. The lock also serializes init, unseal and reset. It is not held while
+    /// unverified shares are tried.
     attempt: tokio::sync::Mutex<Attempt>,
-    /// What a status shows of the attempt, without waiting for it.
+    /// A copy of the unseal progress, so that status requests do not wait for `attempt`.
     shown: Mutex<Shown>,
-    /// The cluster that this node is to join, once it has been asked.
+    /// The cluster that this node will join, once it has returned a challenge.
     candidate: Mutex<Option<Candidate>>,
-    /// Shares that wait for that cluster.
+    /// Slots for shares that are submitted before that cluster is found.
     early_shares: Places<Network>,
-    /// Calls that unseal now: by who holds a share, and by others.
+    /// Limits concurrent unseal requests: index 1 for known shares, and index 0 for all others.
     turns: [Arc<Semaphore>; 2],
-    /// Judges again what opened this node before its state was known to be current.
+    /// The task that verifies the root key again, if this node was unsealed on a possibly stale
+    /// state.
     judging: Mutex<Option<AbortHandle>>,
 }
 
@@ -87,11 +89,11 @@ pub struct Sealer {
 struct Shown {
     progress: u8,
     nonce: String,
-    /// Why the cluster didn't let this node in.
+    /// Why the cluster rejected this node's join.
     join_error: String,
 }
 
-/// A cluster that can be joined by proof of the quorum.
+/// A cluster that this node can join with a threshold of key shares.
 #[derive(Clone)]
 struct Candidate {
     addresses: Vec<String>,
@@ -100,56 +102,56 @@ struct Candidate {
     digests: Option<ShareDigests>,
 }
 
-/// What a status shows.
+/// A node's seal status.
 pub struct Status {
-    /// Whether the cluster has been initialised.
+    /// Whether the cluster has been initialized.
     pub initialized: bool,
     /// Whether this node is sealed.
     pub sealed: bool,
-    /// Number of shares; 0 until there are any.
+    /// The number of key shares, or 0 before initialization.
     pub shares: u8,
-    /// Shares needed; 0 until there are any.
+    /// The number of shares required, or 0 before initialization.
     pub threshold: u8,
-    /// Distinct shares given so far.
+    /// The number of distinct shares submitted so far.
     pub progress: u8,
-    /// Of the attempt under way; empty when none is.
+    /// The nonce of the current unseal attempt, or empty if there is none.
     pub nonce: String,
-    /// For people; shown by an unsealed node.
+    /// The cluster's display name. Empty while sealed.
     pub cluster_name: String,
-    /// Shown by an unsealed node.
+    /// The cluster's ID. Empty while sealed.
     pub cluster_id: String,
-    /// Kind of the provider that opens this node, if shares don't: theirs are recovery shares.
+    /// The auto-unseal provider's type, if any. With a provider, the shares are recovery shares.
     pub provider: Option<&'static str>,
-    /// Why the cluster didn't let this node in, if it said no; empty once it did.
+    /// Why the cluster rejected this node's join. Empty once it has joined.
     pub join_error: String,
-    /// Once the node belongs to a cluster.
+    /// The leadership status, once the node belongs to a cluster.
     pub ha: Option<HaStatus>,
 }
 
-/// What a status shows of leadership.
+/// The leadership part of the seal status.
 pub struct HaStatus {
     /// Whether this node is active.
     pub active: bool,
-    /// Since when it is, if it is.
+    /// When this node became active, if it is.
     pub active_since: Option<UnixMillis>,
-    /// Client address of the leader.
+    /// The leader's client address.
     pub leader_address: String,
-    /// Peer address of the leader.
+    /// The leader's peer address.
     pub leader_cluster_address: String,
-    /// Last index known to be committed.
+    /// The last log index known to be committed.
     pub committed_index: u64,
-    /// Last index applied.
+    /// The last applied log index.
     pub applied_index: u64,
     /// Whether the expiration manager is held after a restore.
     pub expiration_held: bool,
-    /// What this node knows of the quorum.
+    /// The quorum's state, as seen by this node.
     pub quorum: Quorum,
     /// The cluster version; `None` until this node has applied the cluster's initialization.
     pub cluster_version: Option<u32>,
 }
 
 impl Sealer {
-    /// The seal of `node`.
+    /// Creates the seal for `node`.
     pub fn new(
         node: Node,
         keys: Arc<Keys>,
@@ -172,7 +174,7 @@ impl Sealer {
         }
     }
 
-    /// How the root key is split, as this node's state has it.
+    /// Returns the share configuration from this node's state, if it is initialized.
     fn config(&self) -> Result<Option<SealConfig>, Error> {
         if !self.node.is_initialized() {
             return Ok(None);
@@ -188,7 +190,8 @@ impl Sealer {
             .clone()
     }
 
-    /// Shares and threshold: of the own state, or of the cluster that is to be joined.
+    /// Returns the share count and threshold, from this node's state or from the cluster that it
+    /// will join.
     fn split(&self) -> Result<Option<(u8, u8)>, Error> {
         if let Some(config) = self.config()? {
             return Ok(Some((config.shares, config.threshold)));
@@ -198,10 +201,10 @@ impl Sealer {
             .map(|candidate| (candidate.shares, candidate.threshold)))
     }
 
-    /// Initialised or not, sealed or not, and how far unsealing is.
+    /// Returns the seal status, including unseal progress.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// The state cannot be read.
     pub fn status(&self) -> Result<Status, Error> {
         let split = self.split()?;
         let (shares, threshold) = split.unwrap_or_default();
@@ -272,11 +275,12 @@ fn wrong_shares() -> Error {
     Error::new(
         Code::InvalidArgument,
         "WRONG_SHARES",
-        "the shares do not give the key; at least one of them is wrong. Give them all again",
+        "the key shares do not reconstruct the key: at least one is wrong; submit all of \
+         them again",
     )
 }
 
-/// Closes a node: hands leadership over if it can, and forgets the keys.
+/// Seals a node: transfers leadership if possible, and drops the keys.
 pub async fn seal(node: &Node, keys: &Keys) {
     let _ = node.hand_over(None).await;
     keys.close();

@@ -1,5 +1,5 @@
-//! Opening a node by its shares: joined if need be, judged against the state, and judged again
-//! when the state wasn't known to be current.
+//! Unseals a node with key shares. The node joins its cluster first if necessary, and verifies the
+//! root key against its state. If that state may be stale, the key is verified again later.
 
 use std::{
     sync::{Arc, PoisonError},
@@ -29,30 +29,31 @@ use super::{
 };
 use crate::{error::Error, state::StateView};
 
-/// How long a call waits for shares to be judged again, after they opened a node that reached no
-/// leader. A cluster that has none yet must be opened node by node.
+/// How long an unseal request waits for the key to be verified again, if the node reached no
+/// leader. It cannot wait indefinitely, because a cluster without a leader is unsealed one node at
+/// a time.
 const JUDGE_AGAIN_WAIT: Duration = Duration::from_secs(5);
-/// How often it is looked whether there is a leader.
+/// The interval between attempts to reach a leader.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// How long a new node waits for the keyring to reach it.
+/// How long a new node waits for the keyring to be replicated to it.
 const REPLICATION_WAIT: Duration = Duration::from_secs(30);
 
-/// A root key that opens the keyring of this node.
+/// A root key that decrypts this node's keyring.
 pub(super) struct Found {
     root: RootKey,
-    /// Whether the state that says so was known to be current.
+    /// Whether the state that it was verified against was known to be current.
     is_current: bool,
 }
 
 impl Sealer {
-    /// Finds out whether shares give the key. It may wait long: for a leader, for the cluster that this node
-    /// joins by them, for its keyring. Nothing is opened yet, so that nobody else has to wait for it.
+    /// Reconstructs the root key from shares and verifies it. This may wait for a leader, a join
+    /// and the keyring. It does not unseal the node, so it can run without blocking other requests.
     pub(super) async fn try_out(&self, shares: &[Share]) -> Result<Found, Error> {
         let combined = shamir::combine(shares).map_err(|_| wrong_shares())?;
         let root = RootKey::from_slice(combined.expose()).ok_or_else(wrong_shares)?;
         let mut is_current = true;
         if self.node.is_initialized() {
-            // Shares are judged against the current keys, if a leader can be reached.
+            // Verify against the current keyring, if a leader is reachable.
             let deadline = Instant::now() + CATCH_UP_WAIT;
             is_current = self.node.read(Consistency::Quorum, deadline).await.is_ok();
             // A node that is still catching up may hold the keyring from before a rekey.
@@ -80,7 +81,8 @@ impl Sealer {
         let deadline = Instant::now() + REPLICATION_WAIT;
         while self.node.read(Consistency::Quorum, deadline).await.is_err() {
             if Instant::now() >= deadline {
-                let message = "this node has joined but has not caught up yet; provide the shares again later";
+                let message = "this node has joined but has not caught up yet; submit the shares \
+                     again later";
                 return Err(Error::new(Code::Unavailable, "NOT_REPLICATED", message));
             }
             sleep(LOOK_AGAIN_AFTER).await;
@@ -88,9 +90,9 @@ impl Sealer {
         Ok(())
     }
 
-    /// Opens this node by a key that was found.
+    /// Unseals this node with a verified root key.
     pub(super) async fn open(&self, found: Found) -> Result<(), Error> {
-        // Of an opening before this one.
+        // Cancel the pending verification from an earlier unseal.
         if let Some(judging) = self.judging().take() {
             judging.abort();
         }
@@ -101,9 +103,9 @@ impl Sealer {
         self.judge_again(found.root).await
     }
 
-    /// Judges the key that opened this node once more, when its state is known to be current:
-    /// the end of its log may have made the shares anew. Waits a while for that; where no leader
-    /// comes meanwhile, it is judged as soon as there is one.
+    /// Verifies the root key again once the state is known to be current, because the unapplied end
+    /// of the log may contain a rekey. Waits briefly for the result. If no leader appears in that
+    /// time, verification continues in the background.
     async fn judge_again(&self, root: RootKey) -> Result<(), Error> {
         let (node, keys) = (self.node.clone(), self.keys.clone());
         let judged = tokio::spawn(async move { opens_for_good(&node, &keys, &root).await });
@@ -111,7 +113,7 @@ impl Sealer {
         match timeout(JUDGE_AGAIN_WAIT, judged).await {
             Ok(Ok(false)) => Err(wrong_shares()),
             Ok(Ok(true)) | Err(_) => Ok(()),
-            Ok(Err(_)) => Err(Error::internal("the shares could not be judged")),
+            Ok(Err(_)) => Err(Error::internal("failed to verify the key shares")),
         }
     }
 
@@ -119,8 +121,8 @@ impl Sealer {
         self.judging.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Joins the cluster that was found, by proof of the quorum. A cluster that was opened just now may
-    /// have no leader yet: that is waited for.
+    /// Joins a cluster by solving its challenge. Retries for a while, because a newly unsealed
+    /// cluster may have no leader yet.
     pub(super) async fn join_with(
         &self,
         addresses: &[String],
@@ -130,7 +132,7 @@ impl Sealer {
         let deadline = Instant::now() + CLUSTER_WAIT;
         loop {
             match self.node.join(addresses, &credential).await {
-                // A join token may have been faster.
+                // The node may have joined with a join token in the meantime.
                 Ok(()) | Err(JoinError::Initialized) => {
                     self.show_join_error("");
                     return Ok(());
@@ -147,7 +149,8 @@ impl Sealer {
         }
     }
 
-    /// Opens the keyring of the own state; a new node waits until it has come.
+    /// Decrypts the keyring in this node's state and installs the keys. A new node first waits for
+    /// the keyring to be replicated.
     pub(super) async fn open_with(&self, root: &RootKey) -> Result<(), Error> {
         let open = |keys, revision| self.keys.open(keys, revision);
         self.offer_keys(root, open).await?;
@@ -156,8 +159,8 @@ impl Sealer {
         Ok(())
     }
 
-    /// Offers the keys that the root key opens in the own state, with its revision, until they are taken. A
-    /// new node waits until they have come.
+    /// Decrypts the keyring and passes the keys and the state's revision to `accept`, retrying
+    /// until it returns true. A new node first waits for the keyring to be replicated.
     async fn offer_keys(
         &self,
         root: &RootKey,
@@ -178,8 +181,8 @@ impl Sealer {
         }
     }
 
-    /// The keys that the root key opens in the own state, and its revision. `None` until they
-    /// have come.
+    /// Returns the keys that the root key decrypts in this node's state, and the state's revision.
+    /// Returns `None` if the keyring has not been replicated yet.
     fn keys_of_state(&self, root: &RootKey) -> Result<Option<(Unsealed, u64)>, Error> {
         let state = StateView(self.node.view()?);
         let sealed = read_plain::<Keyrings>(&state, &())?;
@@ -196,8 +199,8 @@ impl Sealer {
     }
 }
 
-/// Waits for a state that is known to be current, and seals the node if the key doesn't open it.
-/// `false` then. Ends when the node is sealed.
+/// Waits for a state that is known to be current. If the root key does not decrypt its keyring,
+/// seals the node and returns `false`. Stops waiting if the node is sealed.
 async fn opens_for_good(node: &Node, keys: &Keys, root: &RootKey) -> bool {
     while !keys.is_sealed() {
         let deadline = Instant::now() + CATCH_UP_WAIT;
@@ -209,11 +212,11 @@ async fn opens_for_good(node: &Node, keys: &Keys, root: &RootKey) -> bool {
         match read_plain::<Keyrings>(&StateView(view), &()) {
             Ok(Some(sealed)) if Keyring::open(root, &sealed).is_ok() => return true,
             Ok(Some(_)) => {
-                tracing::warn!("the shares that opened this node are no longer in force");
+                tracing::warn!("the key shares that unsealed this node are no longer valid; sealing");
                 seal(node, keys).await;
                 return false;
             }
-            // It can't be told yet.
+            // The keyring is not readable yet.
             Ok(None) | Err(_) => sleep(LOOK_AGAIN_AFTER).await,
         }
     }

@@ -1,4 +1,5 @@
-//! Key shares and root tokens under OpenPGP public keys: only who has the private key reads what is shown.
+//! Encrypts key shares and root tokens to OpenPGP public keys, so that only the holder of the
+//! private key can read them.
 
 use std::sync::Arc;
 
@@ -13,25 +14,25 @@ use zeroize::Zeroizing;
 
 use crate::{error::Error, limits::PGP_CHECKS_MAX};
 
-/// Checking signatures is work that strangers may ask for: never much of it at a time.
+/// Limits concurrent signature verification, which unauthenticated clients can trigger.
 static CHECKS: Semaphore = Semaphore::const_new(PGP_CHECKS_MAX);
 
-/// Checks that there are no keys, or one for each share.
+/// Checks that there is one key per share, or none at all.
 ///
 /// # Errors
-/// There is another number of them.
+/// The number of keys is wrong.
 pub fn check_count(field: &str, given: &[Vec<u8>], shares: u8) -> Result<(), Error> {
     if given.is_empty() || given.len() == usize::from(shares) {
         return Ok(());
     }
-    let message = format!("{field}: there must be one for each share");
+    let message = format!("{field} must contain one key for each share");
     Err(Error::invalid_argument(message))
 }
 
-/// Reads the keys that a request gives in `field`: none, or one for each of `shares`.
+/// Parses the keys from the request field `field`: one per share, or none.
 ///
 /// # Errors
-/// Another number of them, or one that can't be used: the message says which.
+/// The number of keys is wrong, or a key is unusable. The message identifies the key.
 pub async fn keys_of(
     field: &'static str,
     given: Vec<Vec<u8>>,
@@ -43,24 +44,24 @@ pub async fn keys_of(
         return Ok(Arc::default());
     }
     let _checking = CHECKS.acquire().await;
-    // Signatures are checked: not where other calls wait for it.
+    // Verifying signatures is slow, so keep it off the async runtime.
     let read = tokio::task::spawn_blocking(move || {
         let keys = given.iter().enumerate().map(|(index, key)| {
             PgpKey::parse(key, now.as_seconds()).map_err(|error| {
-                Error::invalid_argument(format!("{field}: number {}: {error}", index + 1))
+                Error::invalid_argument(format!("{field}: key number {}: {error}", index + 1))
             })
         });
         keys.collect()
     });
-    // It breaks off where the parser does.
+    // The task fails only if the parser panics.
     let broken = || Error::invalid_argument(format!("{field}: {}", PgpError::Malformed));
     read.await.unwrap_or_else(|_| Err(broken()))
 }
 
-/// The one key that a request gives in `field`; `None` for no bytes.
+/// Parses the single key from the request field `field`. Returns `None` if it is empty.
 ///
 /// # Errors
-/// It can't be used.
+/// The key is unusable.
 pub async fn key_of(
     field: &'static str,
     given: Vec<u8>,
@@ -76,10 +77,11 @@ pub async fn key_of(
     Ok(Some(key))
 }
 
-/// Shares as they are shown: each under its key, as hex digits; as they are where there are no keys.
+/// Encrypts each share, as hex digits, to its key. Returns the shares unchanged if there are no
+/// keys.
 ///
 /// # Errors
-/// A key refuses it.
+/// Encryption fails.
 pub fn shown(keys: &[PgpKey], shares: Vec<Share>) -> Result<Vec<Share>, Error> {
     if keys.is_empty() {
         return Ok(shares);
@@ -96,7 +98,7 @@ pub fn shown(keys: &[PgpKey], shares: Vec<Share>) -> Result<Vec<Share>, Error> {
         .collect()
 }
 
-/// Fingerprints of the keys, in hex.
+/// Returns the keys' fingerprints, in hex.
 pub fn fingerprints(keys: &[PgpKey]) -> Vec<String> {
     keys.iter()
         .map(|key| key.fingerprint().to_owned())
@@ -108,7 +110,7 @@ mod tests {
     use super::*;
 
     const RSA: &[u8] = include_bytes!("../../pgp/keys/rsa.asc");
-    /// When it was made.
+    /// The fixture's creation time.
     const MADE_MS: u64 = 1_795_340_000_000;
 
     #[tokio::test]

@@ -123,7 +123,7 @@ impl Sealer {
         // The documentation tells operators to wait for this line.
         tracing::info!(
             key_id = new.key_id,
-            "the root key was sealed anew by its provider"
+            "rewrapped the root key with the seal provider's current key"
         );
         Ok(())
     }

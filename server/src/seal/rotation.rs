@@ -1,5 +1,5 @@
-//! Adds a barrier key when one is due: what the active node does by itself. It only looks at what is
-//! replicated, so that another node goes on where it ended.
+//! Rotates the barrier key automatically when it is due, on the active node. It reads only
+//! replicated state, so the next active node continues where this one stopped.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,16 +11,16 @@ use crate::{
     error::Error, limits::ROTATION_LOOK_MS, problems::Problems, random::SystemRandom, state::State,
 };
 
-/// The problem of a key that can't be added, after so many looks that failed.
+/// The health problem reported after `FAILURES_BEFORE_PROBLEM` consecutive failures.
 const STUCK: &str = "key_rotation_stuck";
 const STUCK_LOOKS: u32 = 6;
-/// How long one look may take.
+/// The timeout for one check.
 const LOOK_WAIT: Duration = Duration::from_secs(5);
 
-/// Looks now and then, for one activation; it ends with `end`.
+/// Spawns the rotation loop, which runs until `deactivated` is cancelled.
 pub fn start(state: State, problems: Arc<Problems>, end: CancellationToken) {
     tokio::spawn(end.run_until_cancelled_owned(async move {
-        // Another node looks after it from then on.
+        // Clear the problem on exit, because the next active node takes over.
         let _ended = Ended(&problems);
         let mut failed = 0;
         loop {
@@ -29,15 +29,16 @@ pub fn start(state: State, problems: Arc<Problems>, end: CancellationToken) {
                     failed = 0;
                     problems.clear(STUCK);
                     if added {
-                        tracing::info!("a barrier key was due and is added");
+                        tracing::info!("rotated the barrier key automatically");
                     }
                 }
                 Err(error) => {
                     failed += 1;
-                    tracing::debug!(reason = error.reason, "the look at the barrier keys failed");
+                    tracing::debug!(reason = error.reason, "automatic barrier key rotation check failed");
                     if failed >= STUCK_LOOKS {
                         let text = format!(
-                            "It can't be seen whether a new barrier key is due, or none can be added ({}).",
+                            "Failed to check whether the barrier key is due for rotation, \
+                             or to rotate it ({}).",
                             error.reason
                         );
                         problems.set(STUCK, text);
@@ -57,7 +58,7 @@ impl Drop for Ended<'_> {
     }
 }
 
-/// Whether a key was added.
+/// Rotates the key if it is due, and returns whether it did.
 async fn look(state: &State) -> Result<bool, Error> {
     let rotated = state.commit(Instant::now() + LOOK_WAIT, |pinned, view, _| {
         Ok(rotate_when_due(view, pinned.now, &mut SystemRandom)?)

@@ -1,5 +1,5 @@
-//! How fast key shares may be given to this node: by one address, and by all. Shares can't be
-//! guessed; this bounds what trying costs. It keeps addresses and counts, never a share.
+//! Rate limits key share submissions, per address and per node. Shares cannot be guessed, so this
+//! only bounds the cost of processing attempts. It stores addresses and counts, never shares.
 
 use std::{
     collections::HashMap,
@@ -16,7 +16,8 @@ use crate::{
     },
 };
 
-/// The counts of one node: those whose token may aren't held up by strangers.
+/// A node's share rate limits. Authorized callers have their own, so that unauthenticated clients
+/// cannot delay them.
 #[derive(Default)]
 pub struct ShareRate {
     strangers: Bound,
@@ -28,11 +29,11 @@ struct Bound(Mutex<Counts>);
 struct Counts {
     node: Bucket,
     addresses: HashMap<IpAddr, Bucket>,
-    /// Of those whose address isn't known, or that are one too many.
+    /// Shared by clients whose address is unknown or does not fit in the map.
     others: Bucket,
 }
 
-/// Fills up by `per_second` to `most`.
+/// A token bucket that refills at `per_second` up to `capacity`.
 struct Bucket {
     left: f64,
     most: f64,
@@ -64,7 +65,7 @@ impl Bucket {
         self.seen = now;
     }
 
-    /// How long until it has one; zero if it has.
+    /// Returns the time until a token is available, or zero if one is.
     fn wait(&self) -> Duration {
         Duration::try_from_secs_f64((1.0 - self.left).max(0.0) / self.per_second)
             .unwrap_or(Duration::from_secs(1))
@@ -82,7 +83,7 @@ impl Default for Bound {
     }
 }
 
-/// The address in `remote`, without its port.
+/// Returns the IP address in `remote`, without its port.
 pub fn address_of(remote: &str) -> Option<IpAddr> {
     remote
         .parse::<SocketAddr>()
@@ -92,7 +93,7 @@ pub fn address_of(remote: &str) -> Option<IpAddr> {
         .map(|address| address.to_canonical())
 }
 
-/// Whoever has an IPv6 address has all of its /64.
+/// Maps an IPv6 address to its /64, because a client usually controls the whole network.
 fn network_of(address: IpAddr) -> IpAddr {
     let IpAddr::V6(v6) = address else {
         return address;
@@ -102,10 +103,10 @@ fn network_of(address: IpAddr) -> IpAddr {
 }
 
 impl ShareRate {
-    /// Takes one of the shares that `remote` may give; `permitted`: by the policies of its token.
+    /// Counts one share from `remote`. `permitted` is true for an authorized caller.
     ///
     /// # Errors
-    /// There is none left: RESOURCE_EXHAUSTED, with when there will be.
+    /// RESOURCE_EXHAUSTED, with a retry delay, if the limit is exceeded.
     pub fn spend(&self, remote: &str, permitted: bool) -> Result<(), Error> {
         let bound = match permitted {
             true => &self.permitted,
@@ -127,7 +128,7 @@ impl Bound {
         } = &mut *counts;
         let is_known = address.is_some_and(|address| addresses.contains_key(&address));
         if !is_known && addresses.len() >= SHARE_ADDRESSES_MAX {
-            // Who has used nothing lately is as good as new.
+            // A full bucket is the same as a new one, so it can be dropped.
             addresses.retain(|_, bucket| {
                 bucket.fill(now);
                 bucket.left < bucket.most
@@ -170,14 +171,14 @@ mod tests {
         let wait = rate.spend_at(Some(IpAddr::V4(1.into())), start);
         let wait = wait.unwrap_err();
         assert!(wait > Duration::ZERO && wait <= Duration::from_secs(1));
-        // Others aren't touched by it.
+        // Other addresses are unaffected.
         assert_eq!(many(&rate, 2, 10, start), 10);
         let later = start + Duration::from_secs(2);
         assert_eq!(
             many(&rate, 1, 1_000, later),
             2 * SHARES_PER_SECOND_PER_ADDRESS
         );
-        // All together.
+        // The node-wide limit applies to all addresses together.
         let taken: u32 = (10..1_000).map(|a| many(&rate, a, 100, later)).sum();
         assert!(taken <= SHARES_AT_ONCE_PER_NODE, "{taken}");
         assert_eq!(many(&rate, 2_000, 10, later), 0);

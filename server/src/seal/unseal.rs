@@ -1,4 +1,5 @@
-//! Shares that are given to this node: who may give one, what it is worth, and when there are enough.
+//! Accepts the key shares submitted to this node: admission, verification, and unsealing once the
+//! threshold is reached.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -16,29 +17,29 @@ use tonic::Code;
 use super::{CATCH_UP_WAIT, Sealer, Status, attempt::Standing, attempts};
 use crate::{error::Error, state::StateView};
 
-/// Calls of unseal at a time, of those whose share is right, and of all others: nobody has to show a
-/// token for one.
+/// The maximum number of concurrent unseal requests, counted separately for known shares and for
+/// all others. Unsealing needs no token.
 pub(super) const UNSEAL_CALLS_MAX: usize = 8;
-/// How long a share waits for the cluster that this node is to join.
+/// How long a submitted share waits for this node to find the cluster that it will join.
 pub(super) const CLUSTER_WAIT: Duration = Duration::from_secs(20);
-/// How often such a share looks for it.
+/// The polling interval during that wait.
 const CLUSTER_LOOK_EVERY: Duration = Duration::from_millis(50);
 
 impl Sealer {
-    /// A place among those who unseal; `None` when there are too many. Who holds a share doesn't wait
-    /// behind those who make some up.
+    /// Returns a permit for an unseal request, or `None` if there are too many. Holders of a real
+    /// share never wait behind clients that submit fake ones.
     pub fn turn(&self, is_holder: bool) -> Option<OwnedSemaphorePermit> {
         let turns = &self.turns[usize::from(is_holder)];
         Arc::clone(turns).try_acquire_owned().ok()
     }
 
-    /// Whether a share would change anything here.
+    /// Returns whether this node is waiting for key shares.
     pub fn takes_shares(&self) -> bool {
         self.provider.is_none() && self.keys.is_sealed()
     }
 
-    /// By which shares are told from anything else: of the own state, or of the cluster that is to be
-    /// joined.
+    /// Returns the digests of the valid shares, from this node's state or from the cluster that it
+    /// will join.
     fn digests(&self) -> Result<Option<ShareDigests>, Error> {
         if self.config()?.is_none() {
             return Ok(self.candidate().and_then(|candidate| candidate.digests));
@@ -47,13 +48,13 @@ impl Sealer {
         Ok(read_plain::<ShareDigestSets>(&state, &())?)
     }
 
-    /// Whether this is a share of the cluster, as far as this node knows.
+    /// Returns whether a share matches one of the digests known to this node.
     pub fn knows_share(&self, share: &Share) -> bool {
         let digests = self.digests().ok().flatten();
         digests.is_some_and(|digests| digests.has(share))
     }
 
-    /// Tells a share from what was made up.
+    /// Verifies a share against the digests, and rejects it if it is definitely invalid.
     async fn judge(&self, share: &Share) -> Result<Standing, Error> {
         if self.knows_share(share) {
             return Ok(Standing::Right);
@@ -61,7 +62,7 @@ impl Sealer {
         if self.digests()?.is_none() {
             return Ok(Standing::Unjudged);
         }
-        // A rekey that this node hasn't heard of may have made new shares.
+        // The share may come from a rekey that this node has not applied yet.
         let deadline = Instant::now() + CATCH_UP_WAIT;
         let is_current = !self.node.is_initialized() || self.node.is_current(deadline).await;
         match (self.knows_share(share), is_current) {
@@ -71,10 +72,11 @@ impl Sealer {
         }
     }
 
-    /// Waits a while for the cluster that this node looks for: a share that comes too early isn't lost.
+    /// Waits briefly for this node to find its cluster, so that a share submitted too early is not
+    /// lost.
     ///
     /// # Errors
-    /// RESOURCE_EXHAUSTED when too many wait already, from this address or from all.
+    /// RESOURCE_EXHAUSTED if too many shares are waiting, from this address or in total.
     pub async fn wait_for_cluster(&self, by: Option<IpAddr>) -> Result<(), Error> {
         let looks = !self.retry_join.is_empty() && self.provider.is_none();
         if !looks || self.split()?.is_some() {
@@ -82,8 +84,8 @@ impl Sealer {
         }
         let place = self.early_shares.take(Network::of(by), Claim::Common);
         let _place = place.map_err(|_| {
-            let message = "too many shares wait for the cluster that this node is to join: give it again \
-                           once the cluster is there";
+            let message = "too many key shares are waiting for this node to find its cluster; submit \
+                 the share again once the cluster is reachable";
             Error::new(Code::ResourceExhausted, "BUSY", message)
         })?;
         let deadline = Instant::now() + CLUSTER_WAIT;
@@ -93,10 +95,10 @@ impl Sealer {
         Ok(())
     }
 
-    /// Drops the shares that came from this address.
+    /// Drops the shares that were submitted from this address.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// The state cannot be read.
     pub async fn reset(&self, by: Option<IpAddr>) -> Result<Status, Error> {
         let mut attempt = self.attempt.lock().await;
         attempt.take_back(by);
@@ -105,14 +107,14 @@ impl Sealer {
         self.status()
     }
 
-    /// Takes one share. The one that completes the threshold opens the node.
+    /// Submits one key share. The share that reaches the threshold unseals the node.
     ///
     /// # Errors
-    /// INVALID_ARGUMENT for what isn't a share, and for shares that don't give the key;
-    /// FAILED_PRECONDITION on a node that has no cluster to open. If the node can't be opened for
-    /// another reason, right shares are kept: one of them, given again, tries it again.
+    /// INVALID_ARGUMENT for an invalid share, or shares that do not reconstruct the key.
+    /// FAILED_PRECONDITION if the node has no cluster. If unsealing fails with UNAVAILABLE,
+    /// verified shares are kept, and submitting any of them again retries it.
     pub async fn unseal(&self, share: Share, by: Option<IpAddr>) -> Result<Status, Error> {
-        // Where a provider opens the node, shares are for the quorum and change nothing here.
+        // With auto-unseal, shares are recovery shares and do not unseal the node.
         if self.provider.is_some() {
             return self.status();
         }
@@ -126,7 +128,7 @@ impl Sealer {
         if !self.keys.is_sealed() {
             return self.status();
         }
-        // It may have changed while others were judged.
+        // The threshold may have changed while this request waited for the lock.
         let threshold = self.threshold()?;
         attempt.judge_again(|given| self.knows_share(given));
         let complete = attempt.add(share, standing, by, threshold);
@@ -139,7 +141,8 @@ impl Sealer {
     }
 
     async fn open_by_shares(&self, shares: &[Share], standing: Standing) -> Result<(), Error> {
-        // Others give their shares meanwhile: these may be made up.
+        // These shares may be fake, so do not hold the lock: other clients must be able to submit
+        // theirs.
         let found = self.try_out(shares).await;
         let mut attempt = self.attempt.lock().await;
         if !self.keys.is_sealed() {
@@ -189,10 +192,10 @@ mod tests {
     use super::*;
     use crate::{config::RetryJoin, limits::EARLY_SHARES_MAX, seal::Candidate};
 
-    /// Nobody answers there.
+    /// An address that nothing listens on.
     const NOWHERE: &str = "127.0.0.1:1";
 
-    /// A node that is to join a cluster and hasn't found it.
+    /// Starts a node that is configured to join a cluster but has not found it.
     async fn lost(dir: &Path) -> Arc<Sealer> {
         let config = NodeConfig {
             data_dir: dir.to_owned(),
@@ -223,7 +226,7 @@ mod tests {
         ))
     }
 
-    /// It finds one whose shares nobody can judge, and which answers no more.
+    /// Simulates finding a cluster that has no share digests and has since become unreachable.
     fn find(sealer: &Sealer) {
         *sealer.candidate.lock().unwrap() = Some(Candidate {
             addresses: vec![NOWHERE.to_owned()],
@@ -277,7 +280,7 @@ mod tests {
             sleep(Duration::from_millis(1)).await;
         }
         let third = timeout(CLUSTER_WAIT / 2, give(3)).await;
-        assert_eq!(third.expect("it waits").unwrap().progress, 1);
+        assert_eq!(third.expect("a share was blocked by another verification").unwrap().progress, 1);
         assert!(!tried.is_finished());
         tried.abort();
         sealer.node.shutdown().await;

@@ -1,5 +1,5 @@
-//! A root token made by the quorum, hidden by a one-time password or under a PGP key: who sees the
-//! answer alone doesn't learn it.
+//! Generates a root token, authorized by a threshold of key shares. The token is encoded with a
+//! one-time password or encrypted to a PGP key, so the response alone does not reveal it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +31,7 @@ use crate::{
     state::StateView,
 };
 
-/// A root token that is being made.
+/// A generate-root attempt in progress.
 pub(super) struct Attempt {
     pub(super) given: Given,
     cover: Cover,
@@ -40,7 +40,7 @@ pub(super) struct Attempt {
 /// Length of the one-time passwords that the CLI of the first release generates.
 const LEGACY_OTP_CHARS: usize = 32;
 
-/// What hides the token.
+/// How the token is protected in the response.
 #[derive(Clone)]
 enum Cover {
     Otp(Secret<String>),
@@ -75,26 +75,26 @@ impl Cover {
     }
 }
 
-/// How far it is.
+/// The status of a generate-root attempt.
 #[derive(Clone, Debug, Default)]
 pub struct GenerateRootStatus {
-    /// Whether one is being made.
+    /// Whether an attempt is in progress.
     pub started: bool,
-    /// The nonce.
+    /// The attempt's nonce.
     pub nonce: String,
-    /// Shares given.
+    /// The number of shares submitted.
     pub progress: u8,
-    /// Shares needed.
+    /// The number of shares required.
     pub required: u8,
-    /// Fingerprint of the PGP key that hides the token, if one does.
+    /// The fingerprint of the PGP key that the token is encrypted to, if any.
     pub fingerprint: String,
 }
 
-/// What a share led to.
+/// The result of submitting a share.
 pub struct Generated {
-    /// How far it is.
+    /// The attempt's status.
     pub status: GenerateRootStatus,
-    /// The token, once it is made: under the one-time password in base64 without padding, or as a
+    /// The token, once it is created: XORed with the one-time password in unpadded base64, or as a
     /// PGP message in base64.
     pub encoded: Option<Secret<String>>,
 }
@@ -115,7 +115,8 @@ fn status_of(attempt: Option<&Attempt>, required: u8) -> GenerateRootStatus {
     }
 }
 
-/// The one-time password that was given, or a new one; the second is shown.
+/// Validates the caller's one-time password, or generates one if it is empty. A generated password
+/// is also returned as the second value, for the response.
 fn otp_of(given: Secret<String>) -> Result<(Secret<String>, Option<Secret<String>>), Error> {
     let length = TokenId::ISSUED_CHARS;
     if given.expose().is_empty() {
@@ -125,13 +126,13 @@ fn otp_of(given: Secret<String>) -> Result<(Secret<String>, Option<Secret<String
         return Ok((otp.clone(), Some(otp)));
     }
     if ![length, LEGACY_OTP_CHARS].contains(&given.expose().len()) || !given.expose().is_ascii() {
-        let message = format!("otp: it must have {length} ASCII characters, as a token has");
+        let message = format!("otp must be {length} ASCII characters, the same length as a token");
         return Err(Error::invalid_argument(message));
     }
     Ok((given, None))
 }
 
-/// A token under a password of its length.
+/// XORs a token with a one-time password of the same length.
 fn encode(token: &TokenId, otp: &Secret<String>) -> Secret<String> {
     let pairs = token.expose().bytes().zip(otp.expose().bytes());
     let mixed: Zeroizing<Vec<u8>> = Zeroizing::new(pairs.map(|(a, b)| a ^ b).collect());
@@ -139,12 +140,12 @@ fn encode(token: &TokenId, otp: &Secret<String>) -> Secret<String> {
 }
 
 impl Attempts {
-    /// Begins to make a root token. Gives the one-time password back, if neither one nor a PGP key was
-    /// given.
+    /// Starts a generate-root attempt. Returns a generated one-time password if neither a password
+    /// nor a PGP key was given.
     ///
     /// # Errors
-    /// The password has another length than a token, the key can't be used, both are given, or an
-    /// attempt is under way.
+    /// The password has the wrong length, the key is unusable, both are given, or an attempt is in
+    /// progress.
     pub async fn start_generate_root(
         &self,
         otp: Secret<String>,
@@ -153,7 +154,7 @@ impl Attempts {
     ) -> Result<(GenerateRootStatus, Option<Secret<String>>), Error> {
         let required = self.shares_needed(requester).await?;
         if !otp.expose().is_empty() && !pgp_key.is_empty() {
-            let message = "otp, pgp_key: one of both hides the token";
+            let message = "only one of otp and pgp_key can be set";
             return Err(Error::invalid_argument(message));
         }
         let now = UnixMillis::new(self.state.node.cluster_time_ms());
@@ -176,14 +177,14 @@ impl Attempts {
             given: Given::begun_by(requester),
             cover,
         });
-        tracing::info!("a root token is asked for");
+        tracing::info!("root token generation started");
         Ok((status_of(Some(attempt), required), made))
     }
 
-    /// How far it is.
+    /// Returns the status of the generate-root attempt.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// The state cannot be read.
     pub async fn generate_root_status(
         &self,
         requester: &Requester<'_>,
@@ -191,16 +192,16 @@ impl Attempts {
         let required = self.shares_needed(requester).await?;
         let mut status = status_of(self.held().token.as_ref(), required);
         if !requester.permitted {
-            // Who has it can spoil the attempt.
+            // The nonce would allow cancelling the attempt.
             status.nonce.clear();
         }
         Ok(status)
     }
 
-    /// Gives it up. Nothing happens if no root token is being made.
+    /// Cancels the attempt. Succeeds if there is none.
     ///
     /// # Errors
-    /// The caller may not.
+    /// The caller is not allowed to cancel it.
     pub fn cancel_generate_root(
         &self,
         nonce: &str,
@@ -210,15 +211,16 @@ impl Attempts {
         if let Some(attempt) = &held.token {
             attempt.given.check_cancel(requester, nonce)?;
             held.token = None;
-            tracing::info!("the making of a root token was cancelled");
+            tracing::info!("root token generation cancelled");
         }
         Ok(())
     }
 
-    /// Takes a share; with the last one, makes the token.
+    /// Submits a share. The share that reaches the threshold creates the token.
     ///
     /// # Errors
-    /// No attempt, another nonce, a share that can't be one, or shares that don't give the key.
+    /// There is no attempt, the nonce is wrong, the share is invalid, or the shares do not
+    /// reconstruct the key.
     pub async fn update_generate_root(
         &self,
         share: Share,
@@ -257,10 +259,10 @@ impl Attempts {
             made
         });
         let Ok(made) = made.await else {
-            // It would take shares no more, and couldn't be given up.
+            // Discard the attempt, which could otherwise neither accept shares nor be cancelled.
             let mut held = self.held();
             held.token.take_if(|attempt| attempt.given.nonce == nonce);
-            return Err(Error::internal("the making of a root token broke off"));
+            return Err(Error::internal("root token generation failed unexpectedly"));
         };
         status.progress = required;
         Ok(Generated {
@@ -269,8 +271,8 @@ impl Attempts {
         })
     }
 
-    /// Makes a root token, and gives it back as it is shown: it is hidden before it is there, so that
-    /// there is none that can't be shown.
+    /// Creates a root token and returns it encoded. Encoding happens before the commit, so that an
+    /// encoding failure cannot leave a token that nobody received.
     async fn make_root_token(
         &self,
         given: &[Share],
@@ -300,11 +302,12 @@ impl Attempts {
             Err(_) => return Err(in_doubt(&response.info)),
         }
         let accessor = response.info.accessor.as_ref().map(Accessor::as_str);
-        tracing::warn!(accessor, "a quorum has made a root token");
+        tracing::warn!(accessor, "generated a root token with a threshold of key shares");
         Ok(encoded)
     }
 
-    /// Waits until a token whose commit was in doubt is seen.
+    /// Waits until a token whose commit had an unknown outcome is visible. Returns false at the
+    /// deadline.
     async fn is_there(&self, id: &TokenId, deadline: Instant) -> bool {
         while Instant::now() < deadline {
             if let Ok((view, _)) = self.state.node.read(Consistency::Quorum, deadline).await
@@ -323,18 +326,19 @@ impl Attempts {
     }
 }
 
-/// Nobody was shown the token: where it is, it is found by its accessor.
+/// Returns the error for an unknown commit outcome. The token was never returned, so the error
+/// names its accessor.
 fn in_doubt(made: &token::TokenInfo) -> Error {
     let accessor = made.accessor.as_ref().map_or("", Accessor::as_str);
     tracing::error!(
         accessor,
-        "it isn't known whether a root token was made, and nobody has it: revoke it by its accessor"
+        "a root token may have been created but was not returned; revoke it by its accessor"
     );
     Error {
         fact: Some(("accessor", accessor.to_owned())),
         message: format!(
-            "the active node was lost: a root token that nobody has may have been made. Revoke it by \
-             its accessor {accessor}"
+            "the active node was lost: a root token may have been created but was not \
+             returned; revoke it by its accessor {accessor}"
         ),
         ..Error::active_node_lost(Applied::Maybe)
     }

@@ -1,5 +1,5 @@
-//! What a quorum of shares leads to: a new key, and its being put in force, at once or once its shares
-//! are proven.
+//! Completes a rekey once the threshold is reached: generates the new key, and activates it either
+//! immediately or after its shares have been verified.
 
 use std::{sync::Weak, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{
     state::StateView,
 };
 
-/// How often the state is looked at, to learn what became of a commit in doubt.
+/// The polling interval while resolving a commit whose outcome is unknown.
 pub(super) const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 impl Attempts {
@@ -68,7 +68,7 @@ impl Attempts {
         Ok(answer)
     }
 
-    /// A new key, and its shares as they are shown.
+    /// Generates a new key and its shares, PGP-encrypted if requested.
     async fn make_candidate(
         &self,
         of: Shares,
@@ -89,7 +89,7 @@ impl Attempts {
         };
         if !has_shares {
             let provider = self.provider.as_deref();
-            let provider = provider.ok_or_else(|| Error::internal("there is no provider"))?;
+            let provider = provider.ok_or_else(|| Error::internal("this node has no seal provider"))?;
             let root = RootKey::generate(&mut SystemRandom);
             let stored = seal_checked(provider, &root).await?;
             let candidate = Candidate::of_provider(root, stored);
@@ -113,8 +113,8 @@ impl Attempts {
         Ok((candidate, quorum, plan, shares))
     }
 
-    /// Commits a candidate, if somebody still waits for it. `true`: it isn't known whether it is in
-    /// force.
+    /// Commits the new key, unless the caller has stopped waiting for its shares. Returns `true` if
+    /// it is unknown whether the commit was applied.
     pub(super) async fn put_in_force(
         &self,
         of: Shares,
@@ -126,14 +126,15 @@ impl Attempts {
         let committed = self.state.commit(deadline, |pinned, view, _| {
             let txn = rekey(view, &quorum, candidate, pinned.now, &mut SystemRandom)?;
             if !waits() {
-                let message = "nobody waits for the new shares any more: the old ones stay";
+                let message = "the caller disconnected before receiving the new key shares; the old \
+                     ones remain valid";
                 return Err(Error::internal(message));
             }
             Ok(Some(txn))
         });
         match committed.await {
             Ok(_) => {
-                tracing::info!(?of, "a new key is in force");
+                tracing::info!(?of, "rekey completed; the new key is active");
                 Ok(false)
             }
             Err(error) if error.applied == Applied::Maybe => {
@@ -143,7 +144,7 @@ impl Attempts {
         }
     }
 
-    /// Waits until a commit whose answer was lost is seen.
+    /// Waits until a commit whose outcome is unknown is visible. Returns false at the deadline.
     async fn is_in_force(&self, candidate: &Candidate, deadline: Instant) -> bool {
         while Instant::now() < deadline {
             if let Ok((view, _)) = self.state.node.read(Consistency::Quorum, deadline).await
@@ -157,7 +158,8 @@ impl Attempts {
             }
             sleep(LOOK_AGAIN_AFTER).await;
         }
-        tracing::error!("it isn't known whether the new key is in force: keep the shares of both");
+        tracing::error!("it is unknown whether the new key is active; keep both the old and the new key \
+             shares");
         false
     }
 
@@ -169,7 +171,7 @@ impl Attempts {
         }
     }
 
-    /// Ends what is in force now, and keeps its answer for a while.
+    /// Removes a completed attempt, and retains its response for a while.
     fn end_rekey(&self, of: Shares, nonce: &str, given: &[Share], answer: &Rekeyed) {
         let mut held = self.held();
         held.rekey(of)
@@ -180,7 +182,7 @@ impl Attempts {
         let attempts = self.clone();
         tokio::spawn(async move {
             sleep(Duration::from_millis(REKEY_ANSWER_KEPT_MS)).await;
-            // Looking drops what is over.
+            // Locking the slots drops the expired response.
             drop(attempts.held());
         });
     }

@@ -1,10 +1,9 @@
-//! What a quorum of key holders is about to do: make shares anew, make a root token. An attempt
-//! lives in the memory of the active node alone; it ends with that node's being active, or
-//! when nobody advances it.
+//! Rekey and generate-root attempts, which a threshold of key holders authorizes. An attempt exists
+//! only in the active node's memory. It is discarded when the node stops being active, or when it
+//! makes no progress.
 //!
-//! **Invariant:** nothing is done before enough right shares of those in force were given in one
-//! attempt; what was made up counts for nothing. No lock is held while something is read or
-//! committed.
+//! **Invariant:** nothing happens until one attempt has a threshold of the current key shares, and
+//! invalid shares are never counted. No lock is held while reading or committing.
 
 mod generate_root;
 mod in_force;
@@ -39,12 +38,12 @@ use crate::{
     state::{State, StateView},
 };
 
-/// The attempts of this node. Clones are the same ones.
+/// This node's attempts. Clones share them.
 #[derive(Clone)]
 pub struct Attempts {
     held: Arc<Mutex<Held>>,
     state: State,
-    /// Who keeps the root key, if shares don't.
+    /// The auto-unseal provider, if one is configured.
     provider: Option<Arc<dyn Provider>>,
     share_rate: Arc<ShareRate>,
 }
@@ -54,7 +53,7 @@ struct Held {
     root: Option<rekey::Attempt>,
     recovery: Option<rekey::Attempt>,
     token: Option<generate_root::Attempt>,
-    /// The last rekey that was put in force, for who lost its answer.
+    /// The last completed rekey, for a caller that lost its response.
     made: Option<rekey::Made>,
 }
 
@@ -68,7 +67,7 @@ impl Held {
 }
 
 impl Attempts {
-    /// None yet.
+    /// Creates an empty set of attempts.
     pub fn new(
         state: State,
         provider: Option<Arc<dyn Provider>>,
@@ -82,12 +81,12 @@ impl Attempts {
         }
     }
 
-    /// Ends all attempts: this node is active no more, or sealed.
+    /// Discards all attempts. Called when this node stops being active or is sealed.
     pub fn clear(&self) {
         *self.held.lock().unwrap_or_else(PoisonError::into_inner) = Held::default();
     }
 
-    /// The attempts, without those that nobody advanced.
+    /// Locks the attempts, after dropping those that have expired.
     fn held(&self) -> MutexGuard<'_, Held> {
         let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         held.root.take_if(|attempt| attempt.is_idle());
@@ -98,14 +97,14 @@ impl Attempts {
     }
 }
 
-/// Shares that are given one by one.
+/// Collects key shares, one at a time, under a nonce.
 struct Given {
     nonce: String,
     shares: Vec<Share>,
-    /// Whether enough were given and they are being judged.
+    /// Whether the threshold was reached and the shares are being processed.
     is_judged: bool,
     touched: Instant,
-    /// When who has no token that may began it.
+    /// When the attempt started, if it was started without an authorized token.
     begun_by_stranger: Option<Instant>,
 }
 
@@ -131,14 +130,15 @@ impl Given {
 
     fn is_idle(&self) -> bool {
         let idle = self.touched.elapsed() >= Duration::from_millis(ATTEMPT_IDLE_MS_MAX);
-        // Whoever can begin one must not be able to keep others from it.
+        // An unauthenticated client must not be able to block other attempts indefinitely.
         let held = self.begun_by_stranger.is_some_and(|begun| {
             begun.elapsed() >= Duration::from_millis(STRANGERS_ATTEMPT_MS_MAX)
         });
         !self.is_judged && (idle || held)
     }
 
-    /// Whether another attempt may take its place: a stranger's gives way to those who may.
+    /// Returns whether this requester may replace the attempt. An authorized caller can replace one
+    /// that was started without a token.
     fn gives_way_to(&self, requester: &Requester<'_>) -> bool {
         requester.permitted && self.begun_by_stranger.is_some() && !self.is_judged
     }
@@ -151,16 +151,17 @@ impl Given {
         if self.nonce == nonce {
             return Ok(());
         }
-        let message = "nonce: not that of the attempt that is under way";
+        let message = "the nonce does not match the attempt in progress";
         Err(Error::new(Code::InvalidArgument, "WRONG_NONCE", message))
     }
 
-    /// What is being judged, or committed, takes no share and can't be given up.
+    /// Fails while the shares are being verified or committed. The attempt then accepts no shares
+    /// and cannot be cancelled.
     fn check_not_judged(&self) -> Result<(), Error> {
         if !self.is_judged {
             return Ok(());
         }
-        let message = "enough shares were given, and they are being judged";
+        let message = "the threshold of key shares was reached, and they are being verified";
         Err(Error::new(
             Code::FailedPrecondition,
             "BEING_JUDGED",
@@ -168,11 +169,11 @@ impl Given {
         ))
     }
 
-    /// Takes a share. The one that makes `needed` takes all of them out, to be judged.
+    /// Adds a share. When `needed` is reached, removes and returns all shares for verification.
     fn add(&mut self, share: Share, nonce: &str, needed: u8) -> Result<Option<Vec<Share>>, Error> {
         self.check_nonce(nonce)?;
         self.check_not_judged()?;
-        // The same share again is no progress.
+        // A duplicate share does not count.
         if !self.shares.contains(&share) {
             self.touched = Instant::now();
             self.shares.push(share);
@@ -184,24 +185,24 @@ impl Given {
         Ok(Some(std::mem::take(&mut self.shares)))
     }
 
-    /// The shares were judged, and the attempt goes on.
+    /// Marks processing as finished, so that the attempt can continue.
     fn judged(&mut self) {
         self.is_judged = false;
         self.touched = Instant::now();
     }
 
-    /// Whether this caller may give the attempt up: with a token that may, or with its nonce, which
-    /// strangers aren't shown.
+    /// Checks that the caller may cancel the attempt. That needs an authorized token or the nonce,
+    /// which status responses hide from unauthenticated clients.
     fn check_cancel(&self, requester: &Requester<'_>, nonce: &str) -> Result<(), Error> {
         if requester.permitted || nonce == self.nonce {
             return self.check_not_judged();
         }
-        let message = "without a token that may, an attempt is cancelled with its nonce";
+        let message = "cancelling an attempt requires an authorized token or the attempt's nonce";
         Err(Error::new(Code::InvalidArgument, "WRONG_NONCE", message))
     }
 }
 
-/// A share of a key of which `threshold` shares are needed.
+/// Checks that a share has the right length for this threshold.
 pub(super) fn check_length(share: &Share, threshold: u8) -> Result<(), Error> {
     let bytes = if threshold == 1 {
         ROOT_KEY_BYTES
@@ -211,29 +212,29 @@ pub(super) fn check_length(share: &Share, threshold: u8) -> Result<(), Error> {
     if share.expose().len() == bytes {
         return Ok(());
     }
-    let message = format!("share: a share of this cluster has {bytes} bytes");
+    let message = format!("invalid key share: it must be {bytes} bytes long for this cluster");
     Err(Error::new(Code::InvalidArgument, "INVALID_SHARE", message))
 }
 
 fn no_attempt() -> Error {
-    let message = "no such attempt is under way on the active node: begin one";
+    let message = "no such attempt is in progress on the active node; start one first";
     Error::new(Code::FailedPrecondition, "NO_ATTEMPT", message)
 }
 
 fn under_way() -> Error {
-    let message = "an attempt is under way: end it or cancel it first";
+    let message = "an attempt is already in progress; complete or cancel it first";
     Error::new(Code::FailedPrecondition, "ATTEMPT_UNDER_WAY", message)
 }
 
-/// The shares in force, as far as the cluster knows them.
+/// What the cluster stores about its current key shares.
 struct InForce {
-    /// How many are needed.
+    /// The number of shares required.
     threshold: u8,
     digests: Option<ShareDigests>,
 }
 
 impl InForce {
-    /// What was made up is refused at once, and spoils nobody's attempt.
+    /// Rejects an invalid share immediately, so that it cannot spoil the attempt.
     fn check(&self, share: &Share) -> Result<(), Error> {
         check_length(share, self.threshold)?;
         match &self.digests {
@@ -243,10 +244,10 @@ impl InForce {
     }
 }
 
-/// What has the length of a share, and isn't one.
+/// Returns the error for a share that has the right length but does not belong to the cluster.
 pub(super) fn unknown_share() -> Error {
-    let message = "share: this is none of the cluster's key shares. It counts for nothing, and those \
-                   that were given before stay";
+    let message = "invalid key share: it does not belong to this cluster. It was ignored, and \
+         previously submitted shares still count";
     Error::new(Code::InvalidArgument, "INVALID_SHARE", message)
 }
 
@@ -260,12 +261,12 @@ impl Attempts {
         })
     }
 
-    /// How many shares are needed today.
+    /// Returns the current threshold.
     async fn shares_needed(&self, requester: &Requester<'_>) -> Result<u8, Error> {
         Ok(self.shares_in_force(requester).await?.threshold)
     }
 
-    /// Whether this is a share in force, or one that waits for its proof.
+    /// Returns whether a share is a current one, or a new one that awaits verification.
     pub(crate) fn knows_share(&self, share: &[u8]) -> bool {
         let share = Secret::new(share.to_vec());
         let state = self.state.node.view().map(StateView);

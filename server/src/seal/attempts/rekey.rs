@@ -1,5 +1,5 @@
-//! Shares made anew: begun, and advanced by the shares in force. What becomes of them then,
-//! `in_force` and `proof` say.
+//! Starts a rekey and collects the current key shares for it. `activation` and `verification`
+//! complete it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,25 +20,25 @@ use crate::{
     seal::pgp::{self, PgpKey},
 };
 
-/// What a rekey is asked to make.
+/// The parameters of a rekey request.
 #[derive(Clone, Debug, Default)]
 pub struct RekeyPlan {
-    /// Number of new shares.
+    /// The number of new shares.
     pub shares: u8,
-    /// How many of them give the new key.
+    /// The number of new shares required to reconstruct the key.
     pub threshold: u8,
-    /// Whether they must be proven before they are in force.
+    /// Whether the new shares must be verified before they take effect.
     pub verify: bool,
-    /// OpenPGP public keys to show them under, one for each; or none.
+    /// OpenPGP public keys to encrypt the new shares to: one per share, or none.
     pub pgp_keys: Vec<Vec<u8>>,
-    /// Whether they are kept, encrypted.
+    /// Whether to store a backup of the encrypted shares.
     pub backup: bool,
 }
 
-/// What a rekey makes.
+/// A validated [`RekeyPlan`], with its PGP keys parsed.
 #[derive(Clone)]
 pub(super) struct Plan {
-    /// Number of new shares; 0 where a provider keeps the key.
+    /// The number of new shares, or 0 if a provider protects the key.
     pub(super) shares: u8,
     pub(super) threshold: u8,
     pub(super) verify: bool,
@@ -51,25 +51,26 @@ impl RekeyPlan {
         shamir::check_split(self.shares, self.threshold)
             .map_err(|error| Error::invalid_argument(error.to_string()))?;
         if self.backup && self.pgp_keys.is_empty() {
-            let message = "backup: only encrypted shares are kept: give pgp_keys";
+            let message = "backup requires pgp_keys, because only encrypted shares are stored";
             return Err(Error::invalid_argument(message));
         }
         Ok(())
     }
 
-    /// A key that a provider keeps has no shares: some clients say so with one of one.
+    /// Validates a rekey of a root key that a provider protects. It has no shares, which some
+    /// clients express as 1 of 1.
     fn of_provider(&self) -> Result<(), Error> {
         let is_whole = matches!((self.shares, self.threshold), (0, 0) | (1, 1));
         if is_whole && !self.verify && !self.backup && self.pgp_keys.is_empty() {
             return Ok(());
         }
-        let message = "a provider keeps the root key of this cluster, which has no shares: none can be \
-             asked for, proven, encrypted or kept";
+        let message = "this cluster uses auto-unseal, so its root key has no shares: a share count, \
+             verification, PGP keys and backup cannot be requested";
         Err(Error::invalid_argument(message))
     }
 }
 
-/// A rekey under way.
+/// A rekey in progress.
 pub(super) struct Attempt {
     pub(super) plan: Plan,
     pub(super) given: Given,
@@ -85,33 +86,33 @@ impl Attempt {
     }
 }
 
-/// How far a rekey is.
+/// The status of a rekey.
 #[derive(Clone, Debug, Default)]
 pub struct RekeyStatus {
-    /// Whether one is under way.
+    /// Whether a rekey is in progress.
     pub started: bool,
-    /// Its nonce.
+    /// The attempt's nonce.
     pub nonce: String,
-    /// Number of new shares.
+    /// The number of new shares.
     pub shares: u8,
-    /// How many of them give the new key.
+    /// The number of new shares required to reconstruct the key.
     pub threshold: u8,
-    /// Shares given.
+    /// The number of current shares submitted.
     pub progress: u8,
-    /// Shares needed.
+    /// The number of current shares required.
     pub required: u8,
-    /// Whether the new shares must be proven.
+    /// Whether the new shares must be verified.
     pub verify: bool,
-    /// The nonce of that proof, once it is due.
+    /// The verification nonce, once the new shares await verification.
     pub proof_nonce: String,
-    /// Fingerprints of the PGP keys that they are shown under.
+    /// The fingerprints of the PGP keys that the new shares are encrypted to.
     pub fingerprints: Vec<String>,
-    /// Whether they are kept, encrypted.
+    /// Whether a backup of the encrypted shares is stored.
     pub backup: bool,
 }
 
 impl RekeyStatus {
-    /// What this caller may see of it: who has the nonces can spoil the attempt.
+    /// Hides the nonces from an unauthorized caller, who could use them to cancel the attempt.
     fn seen_by(mut self, requester: &Requester<'_>) -> Self {
         if !requester.permitted {
             self.nonce.clear();
@@ -121,23 +122,24 @@ impl RekeyStatus {
     }
 }
 
-/// What a share led to.
+/// The result of submitting a share.
 #[derive(Clone)]
 pub struct Rekeyed {
-    /// How far it is.
+    /// The rekey's status.
     pub status: RekeyStatus,
-    /// The new shares as they are shown, once they are made.
+    /// The new shares, PGP-encrypted if requested, once they are generated.
     pub shares: Option<Vec<Share>>,
-    /// Whether it isn't known that they are in force.
+    /// Whether it is unknown if the new shares took effect.
     pub in_doubt: bool,
 }
 
-/// A rekey that was put in force. The call that did it may be repeated: nobody else has the shares.
+/// A completed rekey. The final request can be repeated, because its response is the only copy of
+/// the new shares.
 pub(super) struct Made {
     of: Shares,
     nonce: String,
-    /// The share that completed the quorum: who repeats the call has it, who only saw the nonce
-    /// hasn't.
+    /// The share that reached the threshold. The original caller has it, but a client that only saw
+    /// the nonce does not.
     last: Share,
     answer: Rekeyed,
     at: Instant,
@@ -189,11 +191,11 @@ fn status_of(attempt: Option<&Attempt>, required: u8) -> RekeyStatus {
 }
 
 impl Attempts {
-    /// Begins a rekey.
+    /// Starts a rekey.
     ///
     /// # Errors
-    /// An impossible split, a PGP key that can't be used, no such shares in this cluster, or one is
-    /// under way.
+    /// The share count, threshold or a PGP key is invalid, the cluster has no shares of this kind,
+    /// or a rekey is in progress.
     pub async fn start_rekey(
         &self,
         of: Shares,
@@ -220,11 +222,11 @@ impl Attempts {
             given: Given::begun_by(requester),
             proof: None,
         });
-        tracing::info!(?of, shares, threshold, "a rekey has begun");
+        tracing::info!(?of, shares, threshold, "rekey started");
         Ok(status_of(Some(attempt), required))
     }
 
-    /// Checks what is asked for, and reads its PGP keys.
+    /// Validates the plan and parses its PGP keys.
     async fn rekey_plan(
         &self,
         of: Shares,
@@ -256,10 +258,10 @@ impl Attempts {
         })
     }
 
-    /// How far a rekey is.
+    /// Returns the status of a rekey.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// The state cannot be read.
     pub async fn rekey_status(
         &self,
         of: Shares,
@@ -270,10 +272,10 @@ impl Attempts {
         Ok(status.seen_by(requester))
     }
 
-    /// Gives a rekey up. Nothing happens if there is none.
+    /// Cancels a rekey. Succeeds if there is none.
     ///
     /// # Errors
-    /// The caller may not.
+    /// The caller is not allowed to cancel it.
     pub fn cancel_rekey(
         &self,
         of: Shares,
@@ -285,15 +287,16 @@ impl Attempts {
         if let Some(attempt) = slot {
             attempt.given.check_cancel(requester, nonce)?;
             *slot = None;
-            tracing::info!(?of, "a rekey was cancelled");
+            tracing::info!(?of, "rekey cancelled");
         }
         Ok(())
     }
 
-    /// Takes a share in force; with the last one, makes the new shares.
+    /// Submits a current share. The share that reaches the threshold generates the new shares.
     ///
     /// # Errors
-    /// No attempt, another nonce, a share that can't be one, or shares that don't give the key.
+    /// There is no attempt, the nonce is wrong, the share is invalid, or the shares do not
+    /// reconstruct the key.
     pub async fn update_rekey(
         &self,
         of: Shares,
@@ -329,8 +332,8 @@ impl Attempts {
             progress: required,
             ..status
         };
-        // A task of its own: what was submitted is finished when the caller goes, and before that
-        // the caller's going ends it.
+        // Run in a separate task. If the caller disconnects before the commit is submitted, the
+        // rekey is aborted. After that, it runs to completion.
         let caller = Arc::new(());
         let (attempts, waits) = (self.clone(), Arc::downgrade(&caller));
         let attempt = nonce.to_owned();
@@ -346,7 +349,7 @@ impl Attempts {
         drop(caller);
         judged.unwrap_or_else(|_| {
             self.rekey_goes_on(of, nonce);
-            Err(Error::internal("the rekey broke off"))
+            Err(Error::internal("the rekey failed unexpectedly"))
         })
     }
 }

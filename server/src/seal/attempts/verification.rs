@@ -1,5 +1,5 @@
-//! The proof that the holders of new shares have them: given share by share, as the shares in force
-//! are. The new ones are put in force by it, and not before.
+//! Rekey verification. The holders of the new key shares submit them one at a time, to prove that
+//! they received them. The new shares take effect only after that.
 
 use tenure_core::{
     barrier::shamir::Share,
@@ -11,25 +11,25 @@ use tenure_edge::listen::Applied;
 use super::{Attempts, Given, check_length, no_attempt, under_way, unknown_share};
 use crate::{error::Error, requester::Requester};
 
-/// New shares that wait for their proof.
+/// New shares that await verification.
 pub(super) struct PendingVerification {
     pub(super) given: Given,
     pub(super) quorum: Quorum,
     pub(super) candidate: Candidate,
 }
 
-/// How far the proof of new shares is.
+/// The status of a rekey verification.
 #[derive(Clone, Debug, Default)]
 pub struct VerificationStatus {
-    /// Whether new shares wait for it.
+    /// Whether new shares await verification.
     pub started: bool,
-    /// Its nonce.
+    /// The verification nonce.
     pub nonce: String,
-    /// Number of new shares.
+    /// The number of new shares.
     pub shares: u8,
-    /// How many of them are needed.
+    /// The number of new shares required.
     pub threshold: u8,
-    /// New shares given.
+    /// The number of new shares submitted.
     pub progress: u8,
 }
 
@@ -48,7 +48,7 @@ fn proof_status_of(proof: Option<&PendingVerification>) -> VerificationStatus {
 }
 
 impl Attempts {
-    /// How far the proof of new shares is.
+    /// Returns the status of a rekey verification.
     pub fn rekey_verification(&self, of: Shares, requester: &Requester<'_>) -> VerificationStatus {
         let mut held = self.held();
         let attempt = held.rekey(of).as_ref();
@@ -59,10 +59,10 @@ impl Attempts {
         status
     }
 
-    /// Begins the proof again, under another nonce.
+    /// Restarts the verification with a new nonce.
     ///
     /// # Errors
-    /// No new shares wait for one, or the caller may not.
+    /// No shares await verification, or the caller is not allowed to restart it.
     pub fn reset_rekey_proof(
         &self,
         of: Shares,
@@ -82,10 +82,12 @@ impl Attempts {
         Ok(proof_status_of(Some(proof)))
     }
 
-    /// Takes a new share; with the last one, puts all of them in force. `true` then.
+    /// Submits a new share. The share that reaches the threshold activates the new key, and the
+    /// returned flag is then `true`.
     ///
     /// # Errors
-    /// No new shares wait, another nonce, or the shares don't give the new key.
+    /// No shares await verification, the nonce is wrong, or the shares do not reconstruct the new
+    /// key.
     pub async fn prove_rekey(
         &self,
         of: Shares,
@@ -109,12 +111,12 @@ impl Attempts {
                 return Err(SealError::WrongShares.into());
             }
             let status = proof_status_of(Some(proof));
-            // It is proven: taken out, so that it is put in force once.
+            // Take the verified candidate out, so that it is activated only once.
             let proof = match complete {
                 Some(_) => attempt.proof.take(),
                 None => None,
             };
-            // Until then nobody gives the attempt up.
+            // The attempt cannot be cancelled while the key is being activated.
             attempt.given.is_judged = proof.is_some();
             let proof = proof.map(|proof| (attempt.given.nonce.clone(), proof));
             (status, proof)
@@ -126,25 +128,25 @@ impl Attempts {
         let ended = attempt.clone();
         let done = tokio::spawn(async move { attempts.end_proof(of, &ended, proof).await });
         let Ok(done) = done.await else {
-            // It would take shares no more, and couldn't be given up.
+            // Discard the attempt, which could otherwise neither accept shares nor be cancelled.
             let mut held = self.held();
             let slot = held.rekey(of);
             slot.take_if(|held| held.given.nonce == attempt);
-            return Err(Error::internal("the rekey broke off"));
+            return Err(Error::internal("the rekey failed unexpectedly"));
         };
         done?;
         status.progress = status.threshold;
         Ok((status, true))
     }
 
-    /// Puts proven shares in force, and ends the attempt with this nonce, which is theirs.
+    /// Activates the verified key, and removes the attempt that has this nonce.
     async fn end_proof(
         &self,
         of: Shares,
         nonce: &str,
         proof: PendingVerification,
     ) -> Result<(), Error> {
-        // The holders have their new shares: whether the caller waits makes no difference.
+        // The holders already have their new shares, so commit even if the caller has disconnected.
         let done = self
             .put_in_force(of, proof.quorum, &proof.candidate, &|| true)
             .await;
@@ -159,7 +161,7 @@ impl Attempts {
                 Ok(())
             }
             Err(error) => {
-                // The proof can be given again.
+                // Restore the verification, so that it can be repeated.
                 if let Some(attempt) = slot
                     && attempt.given.nonce == nonce
                 {

@@ -1,4 +1,5 @@
-//! `seal "awskms"`: AWS's key management service seals the root key, and opens it for whoever may use its key.
+//! The `seal "awskms"` provider. AWS KMS encrypts the root key, and decrypts it for any principal
+//! that may use the KMS key.
 
 use std::time::Duration;
 
@@ -22,14 +23,15 @@ use crate::{
 };
 
 const KIND: &str = "awskms";
-/// Where neither the configuration nor the environment names a region, as Vault has it.
+/// The region used if neither the configuration nor the environment sets one, as in Vault.
 const REGION: &str = "us-east-1";
-/// Nothing has to be done to keep a key.
+/// There is nothing to renew, so this interval is arbitrary.
 const KEEP_EVERY: Duration = Duration::from_secs(3600);
-/// Room for a question: one that holds the root key must not be moved while it grows.
+/// The request buffer's initial capacity. Reallocating it would leave a copy of the root key in
+/// memory.
 const QUESTION_BYTES: usize = 4 * 1_024;
 
-/// The provider.
+/// The AWS KMS provider.
 pub struct AwsKms {
     config: AwsKmsSeal,
     finder: KeyFinder,
@@ -45,7 +47,7 @@ struct Encrypt {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Encrypted {
-    /// ARN of the key. The name that was asked for may be that of another one later.
+    /// The key's ARN. An alias used in the request may later point to another key.
     key_id: String,
     ciphertext_blob: String,
 }
@@ -63,7 +65,7 @@ struct Decrypted {
     plaintext: String,
 }
 
-/// Why AWS says no.
+/// The body of a KMS error response.
 #[derive(Default, Deserialize)]
 struct Refused {
     #[serde(rename = "__type", default)]
@@ -81,11 +83,12 @@ fn url_of_environment() -> Option<String> {
 }
 
 impl AwsKms {
-    /// The provider of this configuration.
+    /// Creates the provider from its configuration.
     pub fn new(config: AwsKmsSeal) -> Self {
         let is_plain = |url: &String| url.starts_with("http://");
         if config.endpoint.is_none() && url_of_environment().is_some_and(|url| is_plain(&url)) {
-            tracing::warn!("AWS_KMS_ENDPOINT: the root key crosses the network in plain text");
+            tracing::warn!("AWS_KMS_ENDPOINT does not use TLS, so the root key crosses the network in \
+                 plain text");
         }
         Self {
             config,
@@ -154,10 +157,10 @@ impl AwsKms {
         let (status, body) = answer.map_err(|unanswered| failed(unanswered.problem))?;
         if status != 200 {
             let Refused { code, message } = serde_json::from_slice(&body).unwrap_or_default();
-            return Err(failed(format!("AWS answered {status}: {code} {message}")));
+            return Err(failed(format!("AWS KMS responded {status}: {code} {message}")));
         }
-        // What the parser says may quote the answer.
-        serde_json::from_slice(&body).map_err(|_| failed("the answer is not understood"))
+        // Omit the parser's error, which may quote the response.
+        serde_json::from_slice(&body).map_err(|_| failed("failed to parse the AWS KMS response"))
     }
 }
 
@@ -205,14 +208,14 @@ mod tests {
     use super::*;
     use crate::{config::KeySource, effects::aws::tests::service};
 
-    /// Planted bug: the alias is stored instead of the key. Caught: its name stood there.
+    /// Catches storing the alias instead of the key's ARN.
     #[tokio::test]
     async fn an_alias_may_move_to_another_key() {
         let of_first = |request: &str| match request.contains("trentservice.encrypt") {
             true => r#"{"KeyId":"arn:first","CiphertextBlob":"c2VhbGVk"}"#,
             false => r#"{"__type":"unexpected"}"#,
         };
-        // Only the key that has sealed opens it: 32 bytes of 7.
+        // Only the key that encrypted it can decrypt it. The plaintext is 32 bytes of 7.
         let of_second = |request: &str| match request {
             request if request.contains("trentservice.encrypt") => {
                 r#"{"KeyId":"arn:second","CiphertextBlob":"bmV3"}"#

@@ -1,4 +1,4 @@
-//! One JSON request to the server that keeps the seal's key.
+//! Sends JSON requests to the server that holds the transit seal's key.
 
 use std::{path::Path, time::Duration};
 
@@ -20,16 +20,16 @@ use crate::{
 /// Why a request failed. It never quotes what was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
-    /// There was no whole answer.
+    /// No complete response was received.
     #[error(transparent)]
     Exchange(#[from] http_client::HttpError),
-    /// The name of the server isn't found.
-    #[error("{0}: {1}")]
+    /// The server's host name could not be resolved.
+    #[error("failed to resolve {0}: {1}")]
     Name(String, std::io::Error),
     /// TLS could not be set up.
     #[error("TLS: {0}")]
     Tls(String),
-    /// The token can't be read, or can't be sent.
+    /// The token cannot be read, or is not a valid header value.
     #[error("token: {0}")]
     Token(String),
     /// The server rejected the request. The string holds the `errors` of its response.
@@ -107,7 +107,7 @@ fn request(
 ) -> Result<Request<Full<Bytes>>, HttpError> {
     let token = Zeroizing::new(token.as_bytes().to_vec());
     let mut token = HeaderValue::from_maybe_shared(Bytes::from_owner(token))
-        .map_err(|_| HttpError::Token("it holds characters that no token has".to_owned()))?;
+        .map_err(|_| HttpError::Token("contains invalid characters".to_owned()))?;
     token.set_sensitive(true);
     let mut request = Request::builder()
         .method(method)

@@ -1,6 +1,6 @@
-//! Auto-unseal: a provider outside of the cluster seals the root key and opens it again, so that
-//! nodes open themselves. Three kinds: a key that lies beside the node, another server's transit
-//! engine, and AWS's key management service. What a provider sees of the cluster is the root key alone.
+//! Auto-unseal providers, which encrypt and decrypt the root key so that nodes can unseal
+//! themselves. There are three: a static key, another server's transit engine, and AWS KMS. The
+//! root key is the only cluster data that a provider sees.
 
 mod aws_kms;
 mod http;
@@ -20,11 +20,11 @@ use crate::{
 /// Plaintext that is encrypted to find out which key the provider uses now. It is not secret.
 const PROBE: &[u8] = b"tenure";
 
-/// Why a provider didn't do it. The text never holds a secret.
+/// A provider failure. Its text never contains a secret.
 #[derive(Debug, thiserror::Error)]
 #[error("seal {kind:?}: {problem}")]
 pub struct ProviderError {
-    /// Kind of the provider.
+    /// The provider's type.
     pub kind: &'static str,
     /// What went wrong.
     pub problem: String,
@@ -43,22 +43,22 @@ impl ProviderError {
     }
 }
 
-/// Seals the root key and opens it again.
+/// Encrypts and decrypts the root key.
 #[tonic::async_trait]
 pub trait Provider: Send + Sync {
-    /// Its kind, as the configuration and the status name it.
+    /// Returns the provider's type, as named in the configuration and the seal status.
     fn kind(&self) -> &'static str;
 
-    /// Seals a root key.
+    /// Encrypts a root key.
     ///
     /// # Errors
-    /// It can't be reached, or refuses.
+    /// The provider is unreachable or rejects the request.
     async fn seal(&self, root: &RootKey) -> Result<StoredRootKey, ProviderError>;
 
-    /// Opens what it sealed.
+    /// Decrypts a stored root key.
     ///
     /// # Errors
-    /// It can't be reached, refuses, or didn't seal this.
+    /// The provider is unreachable, rejects the request, or did not encrypt this key.
     async fn open(&self, stored: &StoredRootKey) -> Result<RootKey, ProviderError>;
 
     /// Returns whether the provider now encrypts with a newer key than the one that wrapped
@@ -73,14 +73,14 @@ pub trait Provider: Send + Sync {
         Duration::from_millis(SEAL_KEY_CHECK_MS)
     }
 
-    /// Does what keeps it usable, and says when that is due again.
+    /// Renews the provider's credentials, if it has any. Returns the delay until the next renewal.
     ///
     /// # Errors
-    /// It can't be reached, or refuses.
+    /// The provider is unreachable or rejects the request.
     async fn keep(&self) -> Result<Duration, ProviderError>;
 }
 
-/// The provider of a configuration.
+/// Creates the provider for a `seal` stanza.
 pub fn provider_of(stanza: &SealStanza) -> Arc<dyn Provider> {
     match stanza {
         SealStanza::Static(config) => Arc::new(StaticKey(config.clone())),

@@ -1,5 +1,5 @@
-//! `seal "static"`: a key of 32 bytes beside the node, in a file, in the environment or in the
-//! configuration. It is read anew each time, and kept nowhere.
+//! The `seal "static"` provider. It uses a 32-byte key from a file, the environment or the
+//! configuration. The key is read on each use and never cached.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use crate::{
 };
 
 const KIND: &str = "static";
-/// Nothing has to be done to keep a file.
+/// There is nothing to renew, so this interval is arbitrary.
 const KEEP_EVERY: Duration = Duration::from_secs(3600);
 
-/// The provider.
+/// The static key provider.
 pub struct StaticKey(pub StaticSeal);
 
 fn failed(problem: impl std::fmt::Display) -> ProviderError {
@@ -45,7 +45,7 @@ impl Provider for StaticKey {
         let key = self.source_of(&stored.key_id)?.key().map_err(failed)?;
         open_stored(&key, &stored.sealed).map_err(|_| {
             failed(format!(
-                "the key {:?} is not the one that sealed the root key",
+                "failed to decrypt the root key: key {:?} is not the one that encrypted it",
                 stored.key_id
             ))
         })
@@ -70,8 +70,8 @@ impl StaticKey {
         match &self.0.previous {
             Some((previous_id, previous)) if previous_id == key_id => Ok(previous),
             _ => Err(failed(format!(
-                "the root key is sealed by the key {key_id:?}, which is neither current_key_id nor \
-                 previous_key_id"
+                "the root key is encrypted with key {key_id:?}, which is neither \
+                 current_key_id nor previous_key_id"
             ))),
         }
     }
