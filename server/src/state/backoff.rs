@@ -1,5 +1,5 @@
-//! The wait of a call that conflicts again and again. Each commit sends all others of a hot key
-//! back; planning again at once, together, they would be busy with nothing else. Never waits
+//! Randomized backoff for a call that conflicts repeatedly. Each commit to a hot key invalidates
+//! every other plan for it, and replanning all of them at once would waste the CPU. It never waits
 //! past the deadline.
 
 use std::time::Duration;
@@ -9,20 +9,20 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::random::SystemRandom;
 
-/// So many conflicts are ordinary: the next attempt comes at once.
+/// This many conflicts are normal, and are retried immediately.
 const CONFLICTS_FREE: u32 = 4;
-/// Longest wait, milliseconds. Of those who contend for one key, one succeeds with each commit: five hundred
-/// that try again after a tenth of a second would keep the processor from everything else.
+/// The maximum backoff, in milliseconds. Only one contender for a key succeeds per commit, so 500
+/// contenders that retried every 100 ms would starve all other work.
 const WAIT_MS_MAX: u64 = 1_000;
 
-/// The conflicts of one call.
+/// One call's conflict backoff.
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     conflicts: u32,
 }
 
 impl Backoff {
-    /// To be called after each conflict.
+    /// Waits before the next attempt. Call it after each conflict.
     pub async fn wait(&mut self, deadline: Instant) {
         self.conflicts = self.conflicts.saturating_add(1);
         let bound = self.bound_ms();
@@ -35,7 +35,7 @@ impl Backoff {
         sleep_until((Instant::now() + wait).min(deadline)).await;
     }
 
-    /// The next wait is random, up to so many milliseconds.
+    /// Returns the upper bound of the next random wait, in milliseconds.
     fn bound_ms(&self) -> u64 {
         match self.conflicts.checked_sub(CONFLICTS_FREE) {
             None | Some(0) => 0,
@@ -69,6 +69,6 @@ mod tests {
             }
         };
         let ended = tokio::time::timeout(Duration::from_secs(10), waits).await;
-        assert!(ended.is_ok(), "waited on after the deadline");
+        assert!(ended.is_ok(), "the backoff waited past the deadline");
     }
 }

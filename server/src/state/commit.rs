@@ -1,4 +1,4 @@
-//! Commits that no client asked for in one call: what a node writes by itself.
+//! Commits that the node makes outside the pipeline's planning loop, such as from background tasks.
 
 use tenure_core::state::{Txn, View};
 use tenure_raft::batch::SubmitError;
@@ -8,19 +8,19 @@ use super::{Backoff, Pinned, State, Unsealed, transaction};
 use crate::error::Error;
 
 impl State {
-    /// Commits what `plan` makes of the state, and plans anew whenever another commit came between. `false`:
-    /// there was nothing to write. That, like a refusal, is only believed on a state that shows every write
-    /// acknowledged before.
+    /// Commits the transaction that `plan` returns, and plans again after each conflict. Returns
+    /// `false` if there was nothing to write. That result, like an error, is only accepted from a
+    /// state that includes every acknowledged write.
     ///
     /// # Errors
-    /// The refusal of `plan`, or the commit failed within the deadline.
+    /// `plan` fails, or the commit does not succeed before the deadline.
     pub(crate) async fn commit(
         &self,
         deadline: Instant,
         mut plan: impl FnMut(&Pinned, &View<'_>, &Unsealed) -> Result<Option<Txn>, Error>,
     ) -> Result<bool, Error> {
         let (mut confirm, mut backoff) = (false, Backoff::default());
-        // Ends at the deadline at the latest: `pin` looks at it.
+        // The loop ends by the deadline, because `pin` checks it.
         loop {
             let txn = {
                 let pinned = self.pin(confirm, deadline).await?;
@@ -44,8 +44,8 @@ impl State {
     }
 }
 
-/// Whether the same commit may succeed a little later. A busy node must not keep, say, the lock of a user
-/// whose password is guessed at from being written.
+/// Returns whether the same commit may succeed later. Overload must not prevent writes such as a
+/// user lockout.
 fn passes(error: &SubmitError) -> bool {
     matches!(error, SubmitError::Conflict | SubmitError::Overloaded)
 }

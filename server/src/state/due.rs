@@ -1,7 +1,9 @@
-//! What apply tells the expiration manager: that something was left over, and the earliest expiry that
-//! was written since it looked last. A lease may be written in front of the manager's cursor (a renewal that
-//! shortens, a short lease that was planned some seconds before it was committed), and must
-//! neither be passed over nor wait. It holds a few numbers, however many leases there are.
+//! Notifies the expiration manager of what apply has written: new cleanup tasks, and the earliest
+//! expiry time since the manager last checked.
+//!
+//! A lease can be written before the manager's cursor, by a renewal that shortens it or a short
+//! lease that was committed seconds after it was planned. It must be neither skipped nor delayed.
+//! The state is a few integers, however many leases there are.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::SeqCst},
@@ -11,19 +13,19 @@ use std::{
 use tenure_core::types::UnixMillis;
 use tokio::{sync::Notify, time::timeout};
 
-/// Nothing was written.
+/// The value of `earliest` when no expiry time was written.
 const NONE: u64 = u64::MAX;
-/// Nobody waits.
+/// The value of `wake_before` when the manager is not sleeping.
 const AWAKE: u64 = 0;
 
-/// Between apply, which writes, and the manager, which looks and waits.
+/// The channel between apply and the expiration manager.
 pub struct ExpirationWakeup {
     earliest: AtomicU64,
-    /// The latest revision that wrote one.
+    /// The latest revision that wrote an expiry time.
     revision: AtomicU64,
-    /// The latest revision that left something over.
+    /// The latest revision that queued a cleanup task.
     left_over: AtomicU64,
-    /// The manager sleeps, and is to be woken by what ends before this.
+    /// While the manager sleeps, an expiry time before this one wakes it.
     wake_before: AtomicU64,
     wake: Notify,
 }
@@ -41,42 +43,44 @@ impl Default for ExpirationWakeup {
 }
 
 impl ExpirationWakeup {
-    /// A row that ends at `at` was written by the transaction of `revision`. Called a moment
-    /// before that can be read.
+    /// Records that the transaction at `revision` wrote a row that expires at `at`. Called just
+    /// before the row becomes readable.
     pub fn written(&self, at: UnixMillis, revision: u64) {
         self.revision.fetch_max(revision, SeqCst);
         self.earliest.fetch_min(at.get(), SeqCst);
-        // After the store above: either this sees the sleeper, or the sleeper sees that.
+        // This must follow the store above, so that either this sees the sleeper or the sleeper
+        // sees the new time.
         if at.get() < self.wake_before.load(SeqCst) {
             self.wake.notify_one();
         }
     }
 
-    /// The transaction of `revision` has left something over. Called before that can be read.
+    /// Records that the transaction at `revision` queued a cleanup task. Called before the task
+    /// becomes readable.
     pub fn left_over(&self, revision: u64) {
         self.left_over.fetch_max(revision, SeqCst);
         self.wake.notify_one();
     }
 
-    /// The latest revision that did so since the process began.
+    /// Returns the latest revision that queued a cleanup task since the process started.
     pub fn last_left_over(&self) -> u64 {
         self.left_over.load(SeqCst)
     }
 
-    /// There is something to clean up.
+    /// Wakes the manager, because the pending revocations have changed.
     pub fn revoked(&self) {
         self.wake.notify_one();
     }
 
-    /// The earliest that was written since the last time, and the revision from which on it
-    /// can be read. Call it before a state is pinned, and [`Self::pinned`] after.
+    /// Takes the earliest expiry time written since the last call, and the revision from which it
+    /// is readable. Call this before pinning a state, and [`Self::confirm_pinned`] after.
     pub fn take(&self) -> Option<(UnixMillis, u64)> {
         let earliest = self.earliest.swap(NONE, SeqCst);
         (earliest != NONE).then(|| (UnixMillis::new(earliest), self.revision.load(SeqCst)))
     }
 
-    /// A state of `revision` was pinned. If what was told before can't be read in it, it is told
-    /// again: the next step must look there once more.
+    /// Reports that a state at `revision` was pinned. If the taken notification is not yet visible
+    /// in it, it is put back, so that the next step reads that range again.
     pub fn pinned(&self, told: Option<(UnixMillis, u64)>, revision: u64) {
         if let Some((earliest, written)) = told
             && revision < written
@@ -85,8 +89,8 @@ impl ExpirationWakeup {
         }
     }
 
-    /// Waits for so long, or until something that ends before `until` is written, or there is
-    /// something to clean up.
+    /// Waits for `max_wait`, or until a row that expires before `until` is written or there is
+    /// cleanup to do.
     pub async fn wait(&self, until: UnixMillis, at_most: Duration) {
         self.wake_before.store(until.get(), SeqCst);
         if self.earliest.load(SeqCst) >= until.get() {
@@ -122,10 +126,8 @@ mod tests {
         assert_eq!(head.take(), None);
     }
 
-    /// Apply tells of a row a moment before it can be read. A step that pins its state in
-    /// between doesn't find it; it must not be the last one to look.
-    ///
-    /// Planted bug: what was told is not told again. Caught: nothing was left to look at.
+    /// Apply reports a row just before it becomes readable. A step that pins its state in between
+    /// misses the row, so the notification must be delivered again.
     #[test]
     fn what_can_not_be_read_yet_is_told_again() {
         let head = ExpirationWakeup::default();
@@ -133,7 +135,7 @@ mod tests {
         let told = head.take();
         head.pinned(told, 8);
         assert_eq!(head.take(), Some((at(5), 9)));
-        // Something earlier was written meanwhile: both are told.
+        // An earlier time was written meanwhile, so the two notifications merge.
         head.written(at(3), 10);
         head.pinned(told, 8);
         assert_eq!(head.take(), Some((at(3), 10)));
@@ -142,7 +144,7 @@ mod tests {
         assert_eq!(head.take(), None);
     }
 
-    /// Waits on the side; the answer is whether it was woken, not late.
+    /// Waits in a background task, which returns whether it was woken before the timeout.
     fn waits(head: &Arc<ExpirationWakeup>, until: u64, most: Duration) -> JoinHandle<bool> {
         let head = Arc::clone(head);
         tokio::spawn(async move {
@@ -165,7 +167,7 @@ mod tests {
         tokio::task::yield_now().await;
         head.written(at(99), 3);
         assert!(sleeper.await.unwrap());
-        // It was written before the wait began.
+        // The row was written before the wait began.
         assert!(waits(&head, 100, LONG).await.unwrap());
 
         let sleeper = waits(&head, 50, LONG);

@@ -1,5 +1,5 @@
-//! The keys of an unsealed node, in memory. They are zeroized when the node is sealed and
-//! the last request that uses them has ended; they are never written or logged.
+//! An unsealed node's keys, held in memory. They are zeroized once the node is sealed and the last
+//! request that uses them has finished. They are never written or logged.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,34 +22,34 @@ use tokio::sync::Notify;
 
 use super::rate_limits::Ready;
 
-/// What an unsealed node knows.
+/// The keys and caches that exist only while a node is unsealed.
 pub struct Unsealed {
-    /// Opens and seals values, hashes names.
+    /// Encrypts and decrypts values, and hashes names.
     pub barrier: Arc<Barrier>,
-    /// What was compiled and decoded since.
+    /// Caches compiled policies and decoded records.
     pub cache: Cache,
-    /// Rate limits that were made ready.
+    /// Caches the compiled rate limits.
     pub rates: Ready,
     pub(crate) join: Arc<JoinKey>,
     pub(crate) guard: Guard,
 }
 
-/// What gives the root key: its shares, or a provider.
+/// How the root key is protected: by key shares or by a seal provider.
 #[derive(Clone, Debug)]
 pub struct Guard {
-    /// How the key is split.
+    /// The share count and threshold.
     pub(crate) config: SealConfig,
-    /// By which its shares are told from anything else.
+    /// The digests that identify valid shares.
     pub(crate) digests: Option<ShareDigests>,
-    /// Whether a provider keeps the root key.
+    /// Whether a seal provider protects the root key.
     pub(crate) has_provider: bool,
 }
 
 impl Guard {
-    /// The guard of a state; `None` before init.
+    /// Reads the seal's details from a state. Returns `None` before init.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// The state cannot be read.
     pub(crate) fn of(state: &dyn Store) -> Result<Option<Self>, ReadError> {
         let Some(config) = read_plain::<SealConfigs>(state, &())? else {
             return Ok(None);
@@ -61,7 +61,7 @@ impl Guard {
         }))
     }
 
-    /// The guard after an entry wrote these records.
+    /// Returns the details after an entry has written these records.
     fn after(&self, written: &dyn Store) -> Result<Self, ReadError> {
         let config = read_plain::<SealConfigs>(written, &())?;
         let digests = read_plain::<ShareDigestSets>(written, &())?;
@@ -74,30 +74,30 @@ impl Guard {
     }
 }
 
-/// Why keys could not be made ready.
+/// The reason the keys could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum KeysError {
-    /// The barrier refused the keyring.
+    /// The barrier rejected the keyring.
     #[error(transparent)]
     Barrier(#[from] BarrierError),
     /// The join key could not be derived.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// The keys of the state can't be found.
+    /// The current keys cannot decrypt the state's keyring.
     #[error(transparent)]
     Follow(#[from] SealError),
 }
 
 impl Unsealed {
-    /// Whether the same shares open both.
+    /// Returns whether both have the same root key.
     pub fn has_root_of(&self, other: &Self) -> bool {
         self.join.is_of_root_of(&other.join)
     }
 
-    /// Makes the keys ready for use.
+    /// Builds the barrier and the join key.
     ///
     /// # Errors
-    /// The keyring holds a key that the ciphers refuse.
+    /// The keyring holds a key that the ciphers reject.
     pub fn new(root: &RootKey, keyring: &Keyring, guard: Guard) -> Result<Self, KeysError> {
         Ok(Self {
             barrier: Arc::new(Barrier::new(keyring)?),
@@ -108,7 +108,7 @@ impl Unsealed {
         })
     }
 
-    /// The keys after an entry wrote these records, some of them keys or what belongs to them.
+    /// Returns the keys after an entry has written these seal records.
     fn after(&self, written: &dyn Store) -> Result<Self, KeysError> {
         let guard = self.guard.after(written).map_err(SealError::from)?;
         let root = written.get(&key_of::<RootKeys>(&()));
@@ -117,7 +117,7 @@ impl Unsealed {
             .map_err(SealError::from)?
             .is_none()
         {
-            // The keys are what they were: of the recovery shares there is only the number.
+            // The keys are unchanged. Only details such as the recovery share configuration differ.
             return Ok(Self {
                 barrier: self.barrier.clone(),
                 cache: Cache::default(),
@@ -130,7 +130,7 @@ impl Unsealed {
         Self::new(&keys.root, &keys.keyring, guard)
     }
 
-    /// The keys of a whole state.
+    /// Returns the keys of a complete state, decrypted with the current ones.
     fn in_state(&self, state: &dyn Store) -> Result<Self, KeysError> {
         let keys = follow(state, &self.barrier)?;
         let guard = Guard::of(state).map_err(SealError::from)?;
@@ -139,47 +139,47 @@ impl Unsealed {
     }
 }
 
-/// The place of the keys: empty while the node is sealed.
+/// Holds the node's keys. It is empty while the node is sealed.
 #[derive(Default)]
 pub struct Keys {
     held: ArcSwapOption<Unsealed>,
-    /// Revision of the newest change of keys that apply told of. Held by who changes them.
+    /// The revision of the latest applied key change. The lock also serializes changes to the keys.
     changed: Mutex<u64>,
-    /// Told when the keys were taken away because they can't follow.
+    /// Notified when the node seals itself because it cannot follow a key change.
     lost: Notify,
 }
 
 impl Keys {
-    /// The keys; `None` while sealed.
+    /// Returns the keys, or `None` while sealed.
     pub fn get(&self) -> Option<Arc<Unsealed>> {
         self.held.load_full()
     }
 
-    /// Whether the node is sealed.
+    /// Returns whether the node is sealed.
     pub fn is_sealed(&self) -> bool {
         self.held.load().is_none()
     }
 
-    /// Puts the keys in place, which were made from the state of this revision. `false`: apply
-    /// has changed keys since, and they have to be made from a newer state.
+    /// Installs keys that were loaded from the state at `revision`. Returns `false` if a later key
+    /// change has been applied, so that they must be loaded again.
     pub fn open(&self, keys: Unsealed, revision: u64) -> bool {
         let changed = self.changed();
         let is_current = revision >= *changed;
         if is_current {
-            // From here on apply changes them.
+            // From here on, apply keeps them up to date.
             self.held.store(Some(Arc::new(keys)));
         }
         is_current
     }
 
-    /// Takes the keys away.
+    /// Drops the keys.
     pub fn close(&self) {
         let _one = self.changed();
         self.held.store(None);
     }
 
-    /// Apply's side: what these changes made of the keys, before anyone sees the state after
-    /// them. A node whose keys can't follow is sealed.
+    /// Follows the key changes in an applied batch, before the new state becomes visible. Seals the
+    /// node if it cannot.
     pub fn applied(&self, changes: &[Change]) {
         let concern = [
             key_of::<Keyrings>(&()),
@@ -197,13 +197,13 @@ impl Keys {
         }
     }
 
-    /// As [`Keys::applied`], for a state that came as a whole.
+    /// As [`Keys::applied`], for a state that was replaced as a whole.
     pub fn replaced(&self, state: &dyn Store) {
         self.follow(state.revision(), state, Unsealed::in_state);
     }
 
-    /// The keys that [`Keys::replaced`] would put in place; `None` where it would seal this node,
-    /// or nothing can be said because it is sealed.
+    /// Returns the keys that [`Keys::replaced`] would install, or `None` if it would seal this node
+    /// or the node is already sealed.
     pub fn followed(&self, state: &dyn Store) -> Option<Unsealed> {
         self.get().and_then(|keys| keys.in_state(state).ok())
     }
@@ -220,7 +220,7 @@ impl Keys {
         match followed(&keys, store) {
             Ok(followed) => self.held.store(Some(Arc::new(followed))),
             Err(error) => {
-                tracing::error!(%error, "the keys of this node don't open the state: it is sealed");
+                tracing::error!(%error, "this node's keys cannot decrypt the new state; sealing");
                 self.held.store(None);
                 self.lost.notify_one();
             }
@@ -231,14 +231,14 @@ impl Keys {
         self.changed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until the keys were taken away because they can't follow.
+    /// Waits until the node seals itself because it cannot follow a key change.
     pub async fn lost(&self) {
         self.lost.notified().await;
     }
 }
 
-/// The records that one entry wrote. Changes of the root key and of the keyring come with each
-/// other, so that nothing else is needed to follow them.
+/// A read-only store of the records that one batch wrote. The root key and the keyring always
+/// change together, so these records are enough to follow a change.
 struct Written<'a>(&'a [Change]);
 
 impl Store for Written<'_> {

@@ -1,5 +1,6 @@
-//! The replicated state as this node uses it: pinned, with the keys that open it, the revocations that
-//! belong to it and the time. What apply tells comes in here. It knows no call.
+//! This node's access to the replicated state. It pins a view together with the matching
+//! revocations and cluster time, holds the keys, and receives notifications from apply. It knows
+//! nothing about individual API calls.
 
 mod backoff;
 mod commit;
@@ -37,39 +38,39 @@ pub use self::{
 };
 use crate::error::Error;
 
-/// How often a read that can do without a quorum looks whether there is one.
+/// The interval at which a read that allows stale state checks for loss of quorum.
 const QUORUM_LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// The state of one node. Clones are the same one.
+/// A handle to a node's state. Clones share it.
 #[derive(Clone)]
 pub struct State {
     /// The replicated store.
     pub node: Node,
-    /// The keys; none while sealed.
+    /// The node's keys, which are absent while it is sealed.
     pub keys: Arc<Keys>,
-    /// What is revoked.
+    /// The pending revocations.
     pub revoked: Arc<Revoked>,
-    /// Bounds of lifetimes.
+    /// The default and maximum TTLs.
     pub ttl: Arc<ArcSwap<TtlConfig>>,
-    /// Those who wait for an active node.
+    /// Limits the requests that wait for an active node.
     pub waiting: Arc<Waiting>,
 }
 
-/// A pinned state with all that belongs to it.
+/// A pinned state, with its revocations and time.
 pub struct Pinned {
     /// The state.
     pub state: StateView,
-    /// What was revoked by then.
+    /// The revocations pending in that state.
     pub revocations: Arc<Revocations>,
     /// Cluster time.
     pub now: UnixMillis,
-    /// Whether it shows every write acknowledged before. Of a state that wasn't to be confirmed, a
-    /// commit proves it.
+    /// False if the state may be stale because there was no quorum. A state pinned without
+    /// `confirm` also has this set, because its commit will confirm it.
     pub is_proven: bool,
 }
 
 impl Pinned {
-    /// What rules judge by on this state.
+    /// Builds the context that the rules in `core` run in.
     pub fn context<'a>(
         &'a self,
         view: &'a View<'a>,
@@ -92,10 +93,10 @@ impl Pinned {
 }
 
 impl State {
-    /// Refuses while the keys aren't there.
+    /// Fails unless the node is unsealed.
     ///
     /// # Errors
-    /// The node is sealed, or belongs to no cluster yet.
+    /// The node is sealed or not initialized.
     pub fn check_unsealed(&self) -> Result<(), Error> {
         match (self.keys.is_sealed(), self.node.is_initialized()) {
             (false, _) => Ok(()),
@@ -104,14 +105,14 @@ impl State {
         }
     }
 
-    /// The wait for an active node of a call of so many bytes.
+    /// Prepares a wait for an active node, for a request of this size.
     pub(crate) fn active_node_wait(&self, deadline: Instant, bytes: usize) -> ActiveNodeWait<'_> {
         let leadership = self.node.leadership();
         self.waiting.active_node_wait(leadership, deadline, bytes)
     }
 
-    /// Pins a state that shows every write acknowledged before; where there is no quorum to say so,
-    /// what this node knew last.
+    /// Pins a state that includes every acknowledged write or, without a quorum, this node's last
+    /// known state.
     ///
     /// # Errors
     /// As [`State::pin`].
@@ -131,8 +132,8 @@ impl State {
         Ok(pinned)
     }
 
-    /// Pins a state. With `confirm` it shows every write acknowledged before; without, it is
-    /// what this (active) node has applied, to be proven by a commit.
+    /// Pins a state. With `confirm`, it includes every acknowledged write. Without, it is whatever
+    /// this node has applied, which a commit has to confirm.
     ///
     /// # Errors
     /// There is no leader, the state is being replaced, or the deadline has passed.
@@ -154,7 +155,7 @@ impl State {
             if Instant::now() >= deadline {
                 return Err(Error::deadline(Applied::No));
             }
-            // The revocations must belong to the state: they must not change while it is pinned.
+            // The revocations must match the view, so retry if they change while it is taken.
             let before = self.revoked.now();
             let view = match self.node.view() {
                 Err(ReadError::Replacing) if confirm && active_node.wait().await => continue,

@@ -1,7 +1,8 @@
-//! The set of pending tombstones and orphan markers, maintained by apply on every node,
-//! sealed or not, and what apply tells the expiration manager and the seal. All of it is
-//! changed before the applied index is published, so that whoever sees an index sees all
-//! revocations up to it, and has the keys of what was sealed up to it.
+//! The apply observer. On every node, sealed or not, it maintains the set of pending tombstones and
+//! orphan markers, and notifies the keys, the rate limiter and the background tasks of changes.
+//!
+//! All of this happens before the applied index is published. A reader that sees an index therefore
+//! sees every revocation up to it, and has the keys for everything encrypted up to it.
 
 use std::sync::Arc;
 
@@ -14,28 +15,28 @@ use tenure_raft::state::{AppliedBatch, ApplyObserver, Change, State};
 
 use super::{ExpirationWakeup, Keys, RateLimiter, StateView};
 
-/// The current set. Readers get a whole, immutable set; apply replaces it.
+/// The current set of pending revocations. Readers get an immutable snapshot, which apply replaces.
 #[derive(Default)]
 pub struct Revoked(ArcSwap<Revocations>);
 
 impl Revoked {
-    /// The set as it is now.
+    /// Returns the current set.
     pub fn now(&self) -> Arc<Revocations> {
         self.0.load_full()
     }
 }
 
-/// Apply's side of all of them.
+/// The components that apply notifies.
 pub struct Observer {
-    /// The keys of this node.
+    /// This node's keys.
     pub keys: Arc<Keys>,
-    /// The set.
+    /// The pending revocations.
     pub revoked: Arc<Revoked>,
-    /// What is due next.
+    /// Wakes the expiration manager.
     pub due: Arc<ExpirationWakeup>,
-    /// Whether rate limits have changed.
+    /// Notified when the rate limits change.
     pub rates: Arc<RateLimiter>,
-    /// A credential in another system is to be ended.
+    /// Called when an external credential is queued for revocation.
     pub credential_ended: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -71,7 +72,7 @@ impl ApplyObserver for Observer {
         if !concerns {
             return;
         }
-        // It shares what doesn't change with the one that readers hold.
+        // The clone shares its unchanged parts with the set that readers hold.
         let mut set = Revocations::clone(&self.revoked.now());
         for change in applied.changes {
             match change {
@@ -97,8 +98,8 @@ impl ApplyObserver for Observer {
         match loaded {
             Ok(set) => self.revoked.0.store(Arc::new(set)),
             Err(error) => {
-                // Without the set a revoked token could pass for a living one.
-                tracing::error!(%error, "the revocations of a new state can't be read: stopping");
+                // Without the set, a revoked token could be accepted as valid.
+                tracing::error!(%error, "failed to load the revocations of the new state; aborting");
                 std::process::abort();
             }
         }

@@ -1,8 +1,9 @@
-//! Rate limits at work, on this node alone: before anything is known of a caller but its address,
-//! so that guessing tokens is limited, too. A request that a standby passes on was counted there.
+//! Enforces rate limits, separately on each node. They are checked before anything but the client's
+//! address is known, so that token guessing is limited too. A forwarded request is counted only on
+//! the standby.
 //!
-//! The limits are read from this node's own state when apply has changed them: on a standby that
-//! is when it has the change. They hold names, so what was made ready goes with the keys.
+//! The limits are reloaded from this node's own state after apply changes them. They contain paths,
+//! so the compiled form is dropped with the keys when the node seals.
 
 mod clients;
 
@@ -29,25 +30,25 @@ use self::clients::Clients;
 use super::{StateView, Unsealed};
 use crate::error::Error;
 
-/// The limits, made ready.
+/// The cached, compiled rate limits.
 #[derive(Default)]
 pub struct Ready(ArcSwapOption<Rules>);
 
-/// The limits and the state that they were read from.
+/// The compiled limits, and the state that they were read from.
 struct Rules {
-    /// How often the whole state was replaced before.
+    /// The number of times the state had been replaced.
     epoch: u64,
     revision: u64,
     rules: RateRules,
 }
 
-/// What this node knows of its clients, and whether the limits have changed.
+/// Tracks this node's per-client usage, and when the limits last changed.
 pub struct RateLimiter {
-    /// How often the whole state was replaced.
+    /// The number of times the state has been replaced.
     epoch: AtomicU64,
     /// The revision of the last change.
     changed: AtomicU64,
-    /// Made when there is a limit.
+    /// Allocated when a limit first applies.
     clients: OnceLock<Clients>,
     began: Instant,
 }
@@ -63,12 +64,12 @@ impl Default for RateLimiter {
     }
 }
 
-/// What answers tell of the limit, if they do.
+/// The limit and the remaining requests, if rate limit response headers are enabled.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RateLimitHeaders(Option<(u32, u32)>);
 
 impl RateLimitHeaders {
-    /// Adds it to an answer.
+    /// Adds the headers to a response.
     pub fn write_to(self, headers: &mut MetadataMap) {
         if let Some((limit, left)) = self.0 {
             headers.insert("x-ratelimit-limit", limit.into());
@@ -77,21 +78,21 @@ impl RateLimitHeaders {
     }
 }
 
-/// A request that is refused: when to come again, and what its answer tells.
+/// A request that exceeded its rate limit.
 pub struct Limited {
-    /// When the next one may be served.
+    /// The time until the next request is allowed.
     pub after: Duration,
-    /// Whether the answer tells the limit.
+    /// The rate limit headers, if enabled.
     pub headers: RateLimitHeaders,
 }
 
 impl Limited {
-    /// The refusal.
+    /// Returns the error for the client.
     pub fn error(&self) -> Error {
         Error::rate_limited(self.after)
     }
 
-    /// Adds to the refusal what it tells.
+    /// Adds the rate limit and `retry-after` headers to the error response, if enabled.
     pub fn write_to(&self, headers: &mut MetadataMap) {
         self.headers.write_to(headers);
         if self.headers.0.is_some() {
@@ -105,8 +106,8 @@ impl Limited {
 }
 
 impl RateLimiter {
-    /// Apply has changed these keys, up to this revision. It comes before a view shows them: what
-    /// is read from an older one is read again.
+    /// Notes whether a batch applied at `revision` changes the limits. This runs before a view
+    /// shows the change, so limits read from an older view are read again.
     pub fn applied(&self, changes: &[Change], revision: u64) {
         let concerns = |key: &[u8]| key.starts_with(&[TAG, RateLimits::ID]);
         let changed = changes.iter().any(|change| match change {
@@ -118,16 +119,16 @@ impl RateLimiter {
         }
     }
 
-    /// The whole state was replaced by one of this revision.
+    /// Invalidates the limits, because the state was replaced by one at `revision`.
     pub fn reset(&self, revision: u64) {
         self.changed.store(revision, Ordering::Release);
         self.epoch.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Takes one request of a client to a path.
+    /// Counts one request from a client to a path.
     ///
     /// # Errors
-    /// The client has nothing left.
+    /// The client has exceeded the limit.
     pub fn take(
         &self,
         keys: &Unsealed,
@@ -155,10 +156,10 @@ impl RateLimiter {
         }
     }
 
-    /// The limits as they are now; `None` if they can't be read: then the call can't be served
-    /// either.
+    /// Returns the current limits, or `None` if they cannot be read. In that case the request
+    /// cannot be served either.
     fn ready(&self, keys: &Unsealed, node: &Node) -> Option<Arc<Rules>> {
-        // Before the state is looked at: a change in between is seen by the next request.
+        // Load these before reading the state, so that the next request sees any change in between.
         let epoch = self.epoch.load(Ordering::Acquire);
         let changed = self.changed.load(Ordering::Acquire);
         if let Some(ready) = keys.rates.0.load_full()
@@ -181,7 +182,7 @@ impl RateLimiter {
                 Some(ready)
             }
             Err(error) => {
-                tracing::warn!(%error, "the rate limits can't be read");
+                tracing::warn!(%error, "failed to read the rate limits");
                 None
             }
         }

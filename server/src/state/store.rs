@@ -1,5 +1,5 @@
-//! Joins `core` and `raft`: a pinned state of the replicated store as the rules see it, and
-//! their transactions as the store takes them. Decides nothing.
+//! Adapters between `core` and `raft`. They present a replicated view as a `core` store, and
+//! convert planned transactions to the form that the sequencer takes.
 
 use bytes::Bytes;
 use tenure_core::{
@@ -66,10 +66,10 @@ fn failed(error: ViewError) -> StoreError {
     }
 }
 
-/// A planned transaction with what it rests on, for the sequencer; what it tells is sealed here.
+/// Converts a planned transaction and its read set for the sequencer, and encrypts its events.
 ///
 /// # Errors
-/// The barrier can't seal.
+/// Encrypting the events fails.
 pub fn transaction(
     reads: Reads,
     mut planned: Txn,

@@ -1,6 +1,6 @@
-//! Calls that need the active node, or its word, while there is none. An election takes about a
-//! second, a hand-over less: who comes then waits instead of being refused, within its own deadline.
-//! Bounded in time, number and bytes. It sends nothing and decides nothing.
+//! Lets requests wait while there is no active node. An election takes about a second and a
+//! leadership transfer less, so a request waits within its deadline instead of failing. Waiting is
+//! bounded by time, count and bytes. This module only waits; the caller retries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,12 +14,12 @@ use crate::limits::{
     ACTIVE_ANSWER_MS_MAX, ACTIVE_WAIT_MS_MAX, WAITING_BYTES_MAX, WAITING_CALLS_MAX,
 };
 
-/// The first look comes after this: most hand-overs are over by the second.
+/// The first polling interval. Most leadership transfers finish by the second poll.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The longest time between two looks.
+/// The maximum polling interval.
 const PAUSE_MAX: Duration = Duration::from_millis(160);
 
-/// The places of those who wait, on one node.
+/// Limits the number and total size of a node's waiting requests.
 #[derive(Debug)]
 pub struct Waiting {
     calls: Arc<Semaphore>,
@@ -36,7 +36,7 @@ impl Default for Waiting {
 }
 
 impl Waiting {
-    /// The wait of a call of so many bytes, which hasn't begun.
+    /// Prepares the wait for a request of this size. It takes no permits until it starts.
     pub(crate) fn active_node_wait(
         &self,
         leadership: watch::Receiver<Leadership>,
@@ -61,20 +61,20 @@ impl Waiting {
     }
 }
 
-/// How long one call waits.
+/// One request's wait for an active node.
 pub(crate) struct ActiveNodeWait<'a> {
     waiting: &'a Waiting,
     leadership: watch::Receiver<Leadership>,
     deadline: Instant,
     bytes: usize,
-    /// Until when it waits, and its place, once it does.
+    /// The end of the wait and its permits, once it has started.
     begun: Option<(Instant, [OwnedSemaphorePermit; 2])>,
     pause: Duration,
 }
 
 impl ActiveNodeWait<'_> {
-    /// Waits until it is worth another look: leadership has changed, or some time has passed.
-    /// False: the call has waited long enough, or too many wait, and its refusal stands.
+    /// Waits until leadership changes or the polling interval passes, so that the caller can retry.
+    /// Returns false if the request has waited too long or too many are waiting.
     pub(crate) async fn wait(&mut self) -> bool {
         let now = Instant::now();
         let until = match &self.begun {
@@ -95,7 +95,7 @@ impl ActiveNodeWait<'_> {
         }
         self.pause = (self.pause * 2).min(PAUSE_MAX);
         self.leadership.mark_unchanged();
-        // A receiver whose sender is gone is that of a node that ends: the deadline counts.
+        // The sender is gone if the node is shutting down. Fall back to sleeping.
         if let Ok(Err(_)) = timeout_at(next, self.leadership.changed()).await {
             sleep_until(next).await;
         }
@@ -103,8 +103,8 @@ impl ActiveNodeWait<'_> {
     }
 }
 
-/// A little before the deadline, so that the caller is told that nothing was done, and doesn't
-/// have to guess.
+/// Returns when to stop waiting. This is shortly before the deadline, so that the client receives
+/// an error saying that nothing was applied, instead of an ambiguous timeout.
 fn end_of_wait(now: Instant, deadline: Instant) -> Instant {
     let left = deadline.saturating_duration_since(now);
     let answer = (left / 8).min(Duration::from_millis(ACTIVE_ANSWER_MS_MAX));
@@ -168,14 +168,14 @@ mod tests {
         }
         assert!(
             !active_node_wait(&waiting, left, 1).wait().await,
-            "one too many"
+            "the count limit must apply"
         );
         all.clear();
         let mut large = active_node_wait(&waiting, left, WAITING_BYTES_MAX);
         assert!(large.wait().await);
         assert!(
             !active_node_wait(&waiting, left, 1).wait().await,
-            "too many bytes"
+            "the byte limit must apply"
         );
         drop(large);
         assert!(active_node_wait(&waiting, left, 1).wait().await);

@@ -1,6 +1,6 @@
-//! KeepAlive: each message of the stream is a call of its own, through the pipeline like any
-//! other, one after the other. Between them the stream looks whether its token still lives. What a message
-//! does for tokens that it names are calls of those tokens.
+//! The KeepAlive stream. Each message is a separate pipeline call, and they run in sequence.
+//! Between messages, the stream checks that its token is still valid. Renewals for tokens that a
+//! message names are made as those tokens.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ use crate::{
     pipeline::{AnyCall, CallOptions, Context, Pipeline},
 };
 
-/// What is sent on a keep-alive stream.
+/// The responses of a keep-alive stream.
 pub type KeepAliveStream = BoxStream<'static, Result<v1::KeepAliveResponse, Status>>;
 
 /// The messages that the client sends.
@@ -35,13 +35,14 @@ impl Streams {
     /// Starts a keep-alive stream.
     ///
     /// # Errors
-    /// The node is sealed, the token isn't valid, or there are too many streams.
+    /// The node is sealed, the token is invalid, or there are too many streams.
     pub async fn keep_alive(
         &self,
         pipeline: &Arc<Pipeline>,
         request: Request<Inbound>,
     ) -> Result<KeepAliveStream, Status> {
-        // Opening is a request, too: who guesses tokens by it is limited as by any other call.
+        // Opening a stream is rate limited like any request, so that it cannot be used to guess
+        // tokens.
         pipeline.admit(&request, &v1::KeepAliveRequest::default())?;
         let context = Context::of(&request, CallOptions::default())?;
         let owner = pipeline.recheck(&context, &(), Owner::new);
@@ -61,7 +62,8 @@ impl Streams {
                 ended = run(&streams, &pipeline, context, request, &outlet, &slot) => ended,
             };
             drop(slot);
-            // A watch that ended before this found it open.
+            // A watch that closed earlier left the event cache in place, because this stream was
+            // open.
             streams.ended();
             outlet.end(ended);
         });
@@ -92,11 +94,11 @@ async fn run(
                 continue;
             }
         };
-        // The client has said all it wanted, or is gone.
+        // The client has closed its side of the stream, or disconnected.
         let Some(mut message) = message.map_err(explained)? else {
             return Ok(());
         };
-        // Each message is a request like any other, by the stream's token and connection.
+        // Each message is an ordinary request, with the stream's token and connection.
         let by = Instant::now() + Duration::from_millis(KEEP_ALIVE_MESSAGE_MS_MAX);
         extensions.insert(Deadline(by));
         extensions.insert(RequestId::next());
@@ -107,7 +109,8 @@ async fn run(
             let done = pipeline.call(request, CallOptions::default()).await?;
             done.into_inner().into_message()?
         } else {
-            // It may hold no call by the stream's token, and leave no pause to look at that.
+            // Such messages may make no call as the stream's token, and leave no idle time for the
+            // periodic check.
             pipeline
                 .recheck_locally(&context, &(), |_, _| Ok(()))
                 .await?;
@@ -122,11 +125,12 @@ async fn run(
     }
 }
 
-/// Gives a reason to what the library refuses by itself. The messages before were answered.
+/// Adds a reason to a decoding error from the gRPC library. Earlier messages have already been
+/// served.
 fn explained(status: Status) -> Status {
     if !status.details().is_empty() {
         return status;
     }
-    let message = "the message can't be decoded";
+    let message = "failed to decode the message";
     Error::new(Code::InvalidArgument, "MALFORMED_MESSAGE", message).into()
 }

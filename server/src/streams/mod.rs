@@ -1,6 +1,6 @@
-//! Streams: Watch and KeepAlive. A stream is opened like any call; from then on it acts for its
-//! token only as long as a look at this node's own state shows that it may. What it keeps in
-//! memory is bounded, and gone when the last stream ends. It decides nothing about rights itself.
+//! The Watch and KeepAlive streams. A stream is opened like any other call. After that, it
+//! continues only while this node's state shows that its token is still valid and authorized, which
+//! the pipeline checks. The streams' memory is bounded, and is released when the last one closes.
 
 mod keep_alive;
 mod shared;
@@ -28,7 +28,7 @@ use crate::{
     state::State,
 };
 
-/// What all streams of a node share. Clones are the same ones.
+/// The state shared by all of a node's streams. Clones share it.
 #[derive(Clone, Default)]
 pub struct Streams {
     slots: Slots,
@@ -37,12 +37,12 @@ pub struct Streams {
 }
 
 impl Streams {
-    /// Ends all streams: the node stops.
+    /// Closes all streams, for shutdown.
     pub fn close(&self) {
         self.stop.cancel();
     }
 
-    /// A stream has ended: with the last one goes what is kept for them.
+    /// Called when a stream closes. Clears the event cache if it was the last one.
     fn ended(&self) {
         if self.slots.is_empty() {
             self.shared.clear();
@@ -50,10 +50,10 @@ impl Streams {
     }
 }
 
-/// Our end of a stream to a client.
+/// The sending side of a response stream.
 struct Outlet<M> {
     messages: Sender<Result<(M, Reservation), Status>>,
-    /// There is always room for the reason of the end.
+    /// A reserved queue slot, so that the final error can always be sent.
     last: OwnedPermit<Result<(M, Reservation), Status>>,
     /// Queued messages count against the client's limit for unread responses.
     budget: ResponseBudget,
@@ -68,7 +68,7 @@ impl<M: prost::Message + 'static> Outlet<M> {
         let last = messages
             .clone()
             .try_reserve_owned()
-            .map_err(|_| Error::internal("a new queue has no room"))?;
+            .map_err(|_| Error::internal("failed to reserve a slot in a new stream's queue"))?;
         let stream = ReceiverStream::new(queue).map_ok(|(message, _reservation)| message);
         Ok((
             Self {
@@ -80,7 +80,7 @@ impl<M: prost::Message + 'static> Outlet<M> {
         ))
     }
 
-    /// Whether there is room for a message, once there is. False: the client is gone.
+    /// Queues a message, waiting for capacity. Returns false if the client has disconnected.
     async fn send(&self, message: M) -> Result<bool, Error> {
         let wait = Duration::from_millis(STREAM_SEND_MS_MAX);
         let reservation = self
@@ -100,7 +100,7 @@ impl<M: prost::Message + 'static> Outlet<M> {
         }
     }
 
-    /// Ends the stream and says why.
+    /// Closes the stream with its final status.
     fn end(self, why: Result<(), Status>) {
         if let Err(status) = why {
             self.last.send(Err(status));
@@ -108,7 +108,7 @@ impl<M: prost::Message + 'static> Outlet<M> {
     }
 }
 
-/// Follows whether this node still hears of a leader with a quorum.
+/// Tracks how long this node has been without a quorum.
 struct Leaderless(Option<Instant>);
 
 impl Leaderless {

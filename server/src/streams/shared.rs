@@ -1,5 +1,6 @@
-//! The end of the events, opened once for all watches of a node. Only a shortcut: what it doesn't
-//! hold is read from the state. It holds names in clear, and is empty while nobody watches.
+//! A cache of the newest events, decrypted once for all watches on a node. Events that it does not
+//! hold are read from the state. It contains plaintext names, so it is cleared when the last stream
+//! closes.
 
 use std::{
     collections::VecDeque,
@@ -21,30 +22,30 @@ pub(super) struct RevisionEvents {
     pub(super) events: Arc<[Event]>,
 }
 
-/// A part of the events.
+/// The result of reading events.
 pub(super) enum Part {
-    /// They go so far; there may be more.
+    /// Events up to and including this revision. More may follow.
     Events(Vec<RevisionEvents>, u64),
-    /// Those that were asked for are gone; these are the oldest that are left.
+    /// The requested events have been deleted. `oldest` is the earliest revision still available.
     Compacted { oldest: u64 },
 }
 
 #[derive(Default)]
 struct Tail {
-    /// All events after `from` and up to `to` are here.
+    /// The cache holds all events after `from`, up to and including `to`.
     from: u64,
     to: u64,
     told: VecDeque<RevisionEvents>,
     count: usize,
 }
 
-/// The shared end. A restore needs no word of its own here: its revision is above all that is held,
-/// nothing before it is read any more, and behind it the end begins anew.
+/// The event cache. A restore needs no special handling: its revision is above everything cached,
+/// earlier revisions count as compacted, and the cache restarts at the first read after it.
 #[derive(Default)]
 pub(super) struct Shared(Mutex<Tail>);
 
 impl Shared {
-    /// The next events after a revision, in a state.
+    /// Returns the next events after a revision, as of `view`.
     pub(super) fn after(&self, view: &View<'_>, after: u64) -> Result<Part, ReadError> {
         if after >= view.revision() {
             return Ok(Part::Events(Vec::new(), after));
@@ -55,7 +56,7 @@ impl Shared {
         }
         let mut tail = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if tail.told.is_empty() || after > tail.to {
-            // Nobody has looked for a while: it begins anew where somebody looks.
+            // The cache is empty or outdated, so restart it at the requested revision.
             *tail = Tail {
                 from: after,
                 to: after,
@@ -74,14 +75,14 @@ impl Shared {
         Ok(tail.after(after, view.revision()))
     }
 
-    /// Forgets all of it.
+    /// Empties the cache.
     pub(super) fn clear(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Tail::default();
     }
 }
 
-/// The first events after a revision, and how far they go. A page of rows may be short where
-/// they are large: only an empty one says that there are no more.
+/// Reads a page of events after a revision, and returns the revision that it covers. A page can be
+/// short because its rows are large, so only an empty page means that there are no more.
 fn read(view: &View<'_>, after: u64) -> Result<(Vec<RevisionEvents>, u64), ReadError> {
     let rows = event::page(view, after, EVENT_ROWS_READ_MAX)?;
     let to = rows.last().map_or(view.revision(), |(last, _)| *last);
@@ -105,11 +106,11 @@ impl Tail {
         }
     }
 
-    /// What comes after a revision, up to that of the state that it is judged on: others may have
-    /// read further.
+    /// Returns the cached events after `after` and up to `upto`, the caller's revision. Other
+    /// watches may have cached newer ones.
     fn after(&self, after: u64, upto: u64) -> Part {
         if after < self.from {
-            // What was asked for has just been pushed out: it is read next time.
+            // The requested events were just evicted. The next call reads them from the state.
             return Part::Events(Vec::new(), after);
         }
         let first = self.told.partition_point(|told| told.revision <= after);
@@ -136,7 +137,7 @@ mod tests {
 
     use super::*;
 
-    /// So many transactions with an event each, about this prefix.
+    /// Commits `count` transactions, each with one event about this prefix.
     fn tell(store: &mut MemoryStore, barrier: &Barrier, about: &str, count: usize) {
         for _ in 0..count {
             let mut txn = Txn::default();
@@ -153,7 +154,8 @@ mod tests {
         }
     }
 
-    /// The first and the last revision of a part, how far it goes and what it tells of.
+    /// Returns a page's first and last revision, the revision that it covers, and its last event's
+    /// prefix.
     fn shown(part: Part) -> Option<(u64, u64, u64, String)> {
         let Part::Events(told, to) = part else {
             return None;
@@ -165,10 +167,9 @@ mod tests {
         Some((first.revision, last.revision, to, path.as_str().to_owned()))
     }
 
-    /// A state that was restored has another history, also where its events have revisions that the
-    /// end of the old one holds: nobody is shown one for the other, or led past what is missing.
-    ///
-    /// Planted bug: a floor that doesn't look at restores. Caught.
+    /// A restored state has a different history, even at revisions that the cache holds. A watch
+    /// must neither receive events from the old history nor skip the gap, so the floor has to
+    /// account for restores.
     #[test]
     fn a_restore_ends_what_is_shared() {
         let mut random = TestRandom::new(1);
@@ -182,7 +183,7 @@ mod tests {
         assert_eq!(seen, Some((3, 10, 10, "old".to_owned())));
 
         tell(&mut new, &barrier, "saved", 4);
-        // The restore goes on above all that was; here by commits of nothing.
+        // A restore's revision exceeds all earlier ones. Simulate that with empty commits.
         (0..8).for_each(|_| drop(new.commit(Vec::<Op>::new())));
         let mut txn = Txn::default();
         txn.insert_plain::<RestoreMarks>(&(), &()).unwrap();

@@ -1,5 +1,5 @@
-//! Which streams there are: a token has so many at most, a tree of tokens and an address a client's share
-//! each, and where there is no room, the keep-alive stream that has renewed nothing for longest gives way.
+//! Limits the number of open streams per token, per token tree and per client address. When a limit
+//! is reached, the keep-alive stream that has been idle longest is evicted.
 
 use std::{
     hash::Hash,
@@ -19,20 +19,20 @@ use crate::{
     pipeline::Scope,
 };
 
-/// Whose stream it is.
+/// The client that a stream is counted against.
 pub struct Owner {
     token: TokenHash,
-    /// The token from which all of its tree come.
+    /// The top token of its tree.
     top: TokenHash,
     is_root: bool,
     from: Network,
 }
 
 impl Owner {
-    /// The caller, and where it is.
+    /// Creates the owner from the caller and its address.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// The state cannot be read.
     pub fn new(scope: &Scope<'_>) -> Result<Self, Error> {
         let entry = scope.caller.entry();
         Ok(Self {
@@ -44,14 +44,14 @@ impl Owner {
     }
 }
 
-/// The streams of a node.
+/// A node's stream limits.
 #[derive(Clone)]
 pub(super) struct Slots {
     of_address: Places<Network>,
-    /// By the top of the tree.
+    /// Keyed by the top token of the tree.
     of_tree: Places<TokenHash>,
     of_token: Places<TokenHash>,
-    /// One for each token that a watch names.
+    /// Counts each token that a watch names.
     of_names: Places<Network>,
 }
 
@@ -59,7 +59,7 @@ impl Default for Slots {
     fn default() -> Self {
         Self {
             of_address: Places::new(Bounds::shared(STREAMS_MAX)),
-            // How many all may have is judged once, above.
+            // The node-wide total is enforced by the address limiter above.
             of_tree: Places::new(Bounds {
                 all: usize::MAX,
                 each: Bounds::shared(STREAMS_MAX).each,
@@ -75,7 +75,7 @@ impl Default for Slots {
     }
 }
 
-/// One stream, counted until it is dropped.
+/// One open stream, counted until it is dropped.
 pub(super) struct Slot {
     pulse: Arc<Pulse>,
     _of_token: Place<TokenHash>,
@@ -84,10 +84,10 @@ pub(super) struct Slot {
     of_names: Place<Network>,
 }
 
-/// What a keep-alive stream is good for.
+/// A keep-alive stream's activity, which determines its eviction priority.
 #[derive(Default)]
 struct Pulse {
-    /// `None`: it has renewed nothing yet.
+    /// The time of the last renewal, if any.
     renewed: Mutex<Option<Instant>>,
     signal: PreemptionSignal,
 }
@@ -109,7 +109,7 @@ impl Preemptible for Pulse {
 }
 
 impl Slots {
-    /// Counts a watch that names so many tokens, if there is room for it: it keeps its place.
+    /// Admits a watch that names this many tokens. A watch is never evicted.
     pub(super) fn watch(&self, owner: &Owner, names: usize) -> Result<Slot, Error> {
         let mut slot = self.enter(owner, false)?;
         match slot.of_names.resize(names) {
@@ -118,7 +118,7 @@ impl Slots {
         }
     }
 
-    /// Counts a keep-alive stream, if there is room for it.
+    /// Admits a keep-alive stream, which can be evicted when idle.
     pub(super) fn keep_alive(&self, owner: &Owner) -> Result<Slot, Error> {
         self.enter(owner, true)
     }
@@ -130,7 +130,7 @@ impl Slots {
         };
         let pulse = Arc::default();
         let holder = gives_way.then_some(&pulse);
-        // The token first: who has too many pushes nobody out.
+        // Check the token's limit first, so that a token over its limit evicts no other stream.
         Ok(Slot {
             _of_token: place(&self.of_token, owner.token, Claim::Common, None)?,
             _of_tree: place(&self.of_tree, owner.top, claim, holder)?,
@@ -140,13 +140,13 @@ impl Slots {
         })
     }
 
-    /// Whether there is no stream.
+    /// Returns whether no stream is open.
     pub(super) fn is_empty(&self) -> bool {
         self.of_address.taken() == 0
     }
 }
 
-/// One place, which a holder may have to give away later.
+/// Takes one slot, which can be evicted later if it has a `holder`.
 fn place<K: Clone + Eq + Hash>(
     places: &Places<K>,
     client: K,
@@ -161,13 +161,13 @@ fn place<K: Clone + Eq + Hash>(
 }
 
 impl Slot {
-    /// The stream has renewed something: it keeps its place for a while.
+    /// Records a renewal, which protects the stream from eviction for a while.
     pub(super) fn renewed(&self) {
         let renewed = self.pulse.renewed.lock();
         *renewed.unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// Waits until its place is another's.
+    /// Waits until the stream is evicted.
     pub(super) async fn preempted(&self) {
         self.pulse.signal.preempted().await;
     }
@@ -178,7 +178,7 @@ impl Slot {
 mod tests {
     use super::*;
 
-    /// A token that root has made.
+    /// A token that is the top of its own tree.
     fn owner(token: u16, address: u8) -> Owner {
         let mut bytes = [0; 32];
         bytes[..2].copy_from_slice(&token.to_be_bytes());

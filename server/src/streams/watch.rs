@@ -1,8 +1,8 @@
-//! Watch: shows events from this node's own state, each once and in order, as long as the
-//! caller may see them.
+//! The Watch stream. It delivers events from this node's own state, once each and in order, as long
+//! as the caller is authorized to see them.
 //!
-//! **Invariant:** whoever is shown an event may see it in a state that holds what it tells; the
-//! events of one revision go in one message, so that a watch resumes behind whole revisions.
+//! **Invariant:** an event is authorized against a state that contains it. The events of one
+//! revision are sent in one message, so that a watch always resumes after a complete revision.
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,14 +35,14 @@ use crate::{
     state::StateView,
 };
 
-/// What is sent on a watch.
+/// The responses of a watch.
 pub type WatchStream = BoxStream<'static, Result<v1::WatchResponse, Status>>;
 
 impl Streams {
-    /// Opens a watch through the pipeline, and starts it.
+    /// Authorizes a watch through the pipeline, and starts it.
     ///
     /// # Errors
-    /// The caller may not, or it is a watch too many.
+    /// The caller is not authorized, or there are too many streams.
     pub async fn watch(
         &self,
         pipeline: &Arc<Pipeline>,
@@ -60,14 +60,14 @@ impl Streams {
             Ok(stream) => Ok(stream),
             Err(error) => {
                 let refused = Status::from(error);
-                // Its opening was recorded as allowed.
+                // The request was already audited as successful, so record the failure too.
                 (pipeline.audit_end(&asked, &context, Err(refused.clone()))).await;
                 Err(refused)
             }
         }
     }
 
-    /// Starts a watch that the pipeline has allowed, from behind the revision `after`.
+    /// Starts an authorized watch, beginning after the revision `after`.
     async fn follow(
         &self,
         pipeline: &Arc<Pipeline>,
@@ -77,7 +77,7 @@ impl Streams {
         budget: Option<ResponseBudget>,
     ) -> Result<WatchStream, Error> {
         let action = watch_action(&request)?;
-        // They aren't kept: hashes stand for them.
+        // The watch keeps only the tokens' hashes.
         let tokens = Zeroizing::new(std::mem::take(&mut request.tokens));
         let tokens = tokens.iter().map(|token| TokenId::parse(token).ok());
         let tokens: Vec<Option<TokenId>> = tokens.collect();
@@ -85,7 +85,7 @@ impl Streams {
         let open = |scope: &Scope<'_>| {
             let permit = authorize(scope.context, scope.caller, action.clone())?;
             if pipeline.audit.is_on() {
-                // For the record of its end.
+                // Needed for the audit record when the watch closes.
                 context.audit.set_caller(scope.caller);
                 (context.audit).judged(
                     scope.context,
@@ -93,7 +93,7 @@ impl Streams {
                     Ok(permit.action().required_access()),
                 );
             }
-            // Before the tokens are looked at, which is the work that its place bounds.
+            // Take the slot before looking up the tokens, because it limits that work.
             let slot = self.slots.watch(&Owner::new(scope)?, tokens.len());
             let slot = slot.inspect_err(|_| pipeline.instance.metrics.edge.shed(Shed::Streams))?;
             let named = match action.names_tokens {
@@ -103,7 +103,7 @@ impl Streams {
             Ok((Watched::open(&permit)?, named, slot))
         };
         let opened = pipeline.recheck(&context, &sent, open);
-        // One that ended meanwhile found the place taken.
+        // A stream that closed meanwhile saw this slot taken, and left the event cache in place.
         let (watched, named, slot) = opened.await.inspect_err(|_| self.ended())?;
         let (outlet, stream) = Outlet::new(budget)?;
         let (streams, pipeline) = (self.clone(), Arc::clone(pipeline));
@@ -122,7 +122,7 @@ impl Streams {
                 _slot: slot,
             };
             let ended = task.run(&outlet).await.map_err(Status::from);
-            // Its opening was recorded as a call, and so is its end, under the same id.
+            // Audit the close under the same request ID as the open.
             (pipeline.audit_end(&task.request, &task.context, ended.clone())).await;
             drop(task);
             streams.ended();
@@ -136,15 +136,15 @@ struct Task<'a> {
     streams: &'a Streams,
     pipeline: &'a Pipeline,
     context: Arc<Context>,
-    /// What it was opened with.
+    /// The request that opened the watch.
     request: v1::WatchRequest,
     action: WatchLeases,
     watched: Watched,
-    /// The tokens whose leases it shows instead, if it names any.
+    /// The named tokens whose leases are watched instead, if any.
     named: Option<WatchedTokens>,
-    /// Up to here all is shown.
+    /// All events up to this revision have been delivered.
     shown_to: u64,
-    /// When the caller was looked at last.
+    /// When the caller was last authorized.
     checked: Instant,
     leaderless: Leaderless,
     _slot: Slot,
@@ -168,10 +168,9 @@ impl Task<'_> {
             let before = self.shown_to;
             let mut sent = None;
             for message in self.next().await? {
-                // A reader that keeps it waiting, at once or bit by bit, is shown nothing that it may
-                // not see any more.
+                // A slow reader must not receive events that it is no longer authorized to see.
                 if self.checked.elapsed() > Duration::from_millis(STREAM_CHECK_MS) {
-                    // Neither is it shown anything for tokens that have ended since.
+                    // Named tokens may have become invalid too, so rebuild the remaining messages.
                     if let Some(sent) = sent.filter(|_| self.named.is_some()) {
                         self.shown_to = sent;
                         break;
@@ -211,7 +210,7 @@ impl Task<'_> {
         }
     }
 
-    /// How far it is, and what there is to say of tokens.
+    /// Builds a progress message with the current revision and any token notices.
     fn progress(&mut self) -> v1::WatchResponse {
         v1::WatchResponse {
             events: Vec::new(),
@@ -220,7 +219,7 @@ impl Task<'_> {
         }
     }
 
-    /// Whether the caller may still see it all.
+    /// Checks that the caller is still authorized for the watch.
     async fn check(&self) -> Result<(), Error> {
         let sent = CallParameters::new(&self.request, None);
         let allow = |scope: &Scope<'_>, _| self.allow(scope);
@@ -234,7 +233,8 @@ impl Task<'_> {
         Ok(self.watched.still_allowed(&permit)?)
     }
 
-    /// What is to be shown next. Where there is nothing, its caller is looked at now and then.
+    /// Returns the next messages to send. Even without events, it authorizes the caller
+    /// periodically.
     async fn next(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
         let due = self.checked.elapsed() >= Duration::from_millis(STREAM_CHECK_MS);
         if !due && let Some(to) = self.nothing_up_to()? {
@@ -245,10 +245,10 @@ impl Task<'_> {
         self.look().await
     }
 
-    /// How far there is nothing to show; `None` if there may be something.
+    /// Returns the revision up to which no event matches this watch, or `None` if one may match.
     fn nothing_up_to(&self) -> Result<Option<u64>, Error> {
         let state = StateView(self.pipeline.state.node.view()?);
-        // After the state is pinned: apply has given these keys all terms that are in it.
+        // Fetch the keys after pinning, so that they include every key term in the pinned state.
         let keys = self.pipeline.state.keys.get().ok_or_else(Error::sealed)?;
         let view = View::new(&state, &keys.barrier);
         let part = self.streams.shared.after(&view, self.shown_to)?;
@@ -263,7 +263,8 @@ impl Task<'_> {
         Ok((!events.any(may_show)).then_some(to))
     }
 
-    /// An event as it is shown: with what is on the lease to who reads that.
+    /// Converts an event to its API form, with the lease's payload if the watch is for readable
+    /// leases.
     fn on_wire(
         &self,
         scope: &Scope<'_>,
@@ -279,7 +280,7 @@ impl Task<'_> {
         Ok(shown)
     }
 
-    /// What is to be shown next, of one state that also says that it may be.
+    /// Builds the next messages from one state, and authorizes them against that same state.
     async fn look(&mut self) -> Result<Vec<v1::WatchResponse>, Error> {
         let (after, shared) = (self.shown_to, &self.streams.shared);
         let sent = CallParameters::new(&self.request, None);
@@ -289,7 +290,8 @@ impl Task<'_> {
             self.allow(scope)?;
             if let Some(named) = &mut named {
                 named.begin(is_confirmed);
-                // Four times a second: each in its turn within the round.
+                // Each check covers a share of the tokens, so that all are rechecked within the
+                // interval.
                 let turns = WATCH_TOKENS_ROUND_MS / STREAM_CHECK_MS;
                 let count = named.len().div_ceil(turns as usize);
                 named.look_at_next(scope.context, count)?;
@@ -311,7 +313,8 @@ impl Task<'_> {
                     }
                 }
                 messages.add(revision, shown);
-                // Payloads are large: the next look goes on from here, once this is taken.
+                // Payloads can be large, so stop after one full message. The next call continues
+                // from here.
                 if !messages.full.is_empty() {
                     to = revision;
                     break;
@@ -337,7 +340,7 @@ impl Task<'_> {
     }
 }
 
-/// What a watch says of the tokens that it names.
+/// Returns the pending notices about a watch's named tokens.
 fn notices(named: &mut WatchedTokens) -> Vec<v1::WatchedToken> {
     let notice = |(position, notice)| v1::WatchedToken {
         position,
@@ -350,7 +353,7 @@ fn notices(named: &mut WatchedTokens) -> Vec<v1::WatchedToken> {
     named.notices().into_iter().map(notice).collect()
 }
 
-/// Events on their way into messages.
+/// Batches events into messages.
 #[derive(Default)]
 struct Messages {
     full: Vec<v1::WatchResponse>,
@@ -374,7 +377,7 @@ impl Messages {
         }
     }
 
-    /// The messages; the last one goes as far as all was looked at.
+    /// Returns the messages. The last one carries `to`, the last revision that was scanned.
     fn done(mut self, to: u64) -> Vec<v1::WatchResponse> {
         if !self.open.events.is_empty() {
             self.full.push(self.open);

@@ -1,5 +1,5 @@
-//! The metrics of what ends: how late it is cleared away, and how many revocations have something
-//! left to clear away. Holds what it is told, and asks nobody.
+//! Expiration metrics: how long after expiry records are deleted, and how many revocations still
+//! need cleanup. Other modules set the values.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 use tenure_core::{state::DueKind, token::Revocations};
 
-/// Upper ends of the buckets: from one step of the manager to a cluster that was down for an hour.
+/// Histogram bucket bounds, ranging from one cleanup step to an hour-long outage.
 const LATENESS_SECONDS: [f64; 12] = [
     0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 30.0, 300.0, 3_600.0,
 ];
@@ -20,7 +20,7 @@ struct KindLabels {
     kind: &'static str,
 }
 
-/// What is told of expiry and clean-up.
+/// The expiration and cleanup metrics.
 #[derive(Clone, Debug)]
 pub struct ExpirationMetrics {
     lateness: Family<KindLabels, Histogram, fn() -> Histogram>,
@@ -39,7 +39,7 @@ impl Default for ExpirationMetrics {
 }
 
 impl ExpirationMetrics {
-    /// Notes what was due and is cleared away, by this node as the active one.
+    /// Records that this node deleted an expired record, `late` after its expiry time.
     pub(crate) fn cleared(&self, kind: &DueKind, late: Duration) {
         let kind = match kind {
             DueKind::Token(_) => "token",
@@ -50,7 +50,7 @@ impl ExpirationMetrics {
         lateness.observe(late.as_secs_f64());
     }
 
-    /// Shows how many revocations have something left to clear away.
+    /// Sets the number of revocations that still need cleanup.
     pub(crate) fn set_pending(&self, set: &Revocations) {
         let pending = [
             ("tree", set.tombstones_len()),
@@ -62,7 +62,7 @@ impl ExpirationMetrics {
         }
     }
 
-    /// Shows how many things can't be cleared away for now.
+    /// Sets the number of items in the cleanup retry queue.
     pub(crate) fn set_aside(&self, count: usize) {
         self.set_aside.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
@@ -70,18 +70,18 @@ impl ExpirationMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register_with_unit(
             "expiration_lateness",
-            "From the end of what was due until it was cleared away",
+            "Time from a record's expiry until its deletion",
             Unit::Seconds,
             self.lateness.clone(),
         );
         registry.register(
             "revocations_pending",
-            "Revocations in effect whose records are not all cleared away",
+            "Revocations that are in effect but not yet fully cleaned up",
             self.pending.clone(),
         );
         registry.register(
             "expiration_set_aside",
-            "Things that have ended and can't be cleared away for now",
+            "Expired or revoked items whose cleanup failed and will be retried",
             self.set_aside.clone(),
         );
     }

@@ -1,5 +1,5 @@
-//! What a server counts beyond what every process does. Never a secret, a name or a value of a user;
-//! labels come from closed sets.
+//! The server's metrics, in addition to those that every process has. They never contain secrets,
+//! or users' names or values: labels come from fixed sets.
 
 mod expiration;
 mod proposed;
@@ -22,20 +22,20 @@ struct MethodLabels {
     method: &'static str,
 }
 
-/// The metrics of a node.
+/// A node's metrics.
 #[derive(Debug)]
 pub struct NodeMetrics {
-    /// What the edge counts, and the registry of all.
+    /// The listeners' metrics, and the shared registry.
     pub edge: Arc<Metrics>,
     /// The gauges of the replicated store.
     pub store: StoreMetrics,
-    /// The metrics of expiry and clean-up.
+    /// The expiration and cleanup metrics.
     pub expiration: ExpirationMetrics,
     forwarded: Family<MethodLabels, Counter>,
 }
 
 impl NodeMetrics {
-    /// Adds those of a server to the registry.
+    /// Creates the server's metrics and registers them.
     pub fn new(edge: Arc<Metrics>) -> Self {
         let metrics = Self {
             edge,
@@ -46,7 +46,7 @@ impl NodeMetrics {
         metrics.edge.register(|registry| {
             registry.register(
                 "requests_forwarded",
-                "Requests that this node passed on to the active one",
+                "Requests that this node forwarded to the active node",
                 metrics.forwarded.clone(),
             );
             metrics.store.register(registry);
@@ -55,7 +55,7 @@ impl NodeMetrics {
         metrics
     }
 
-    /// Counts a request that is passed on to the active node.
+    /// Counts a request that is forwarded to the active node.
     pub(crate) fn forwarded(&self, method: &'static str) {
         self.forwarded.get_or_create(&MethodLabels { method }).inc();
     }

@@ -1,4 +1,4 @@
-//! The counters of what this node proposed as the active one.
+//! Counters of the log entries that this node has proposed while active.
 
 use std::sync::atomic::Ordering;
 
@@ -6,7 +6,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::{Registry, Unit};
 use tenure_raft::batch::ProposedCounts;
 
-/// Counters that follow those of the store.
+/// Counters that mirror the store's own.
 #[derive(Clone, Debug, Default)]
 pub struct ProposedMetrics {
     entries: Counter,
@@ -16,7 +16,7 @@ pub struct ProposedMetrics {
 }
 
 impl ProposedMetrics {
-    /// Shows what the store counted. It never counts down.
+    /// Copies the store's counts, which never decrease.
     pub fn set(&self, counts: ProposedCounts) {
         for (counter, count) in [
             (&self.entries, counts.entries),
@@ -32,7 +32,7 @@ impl ProposedMetrics {
         for (name, help, counter) in [
             (
                 "raft_proposed_entries",
-                "Log entries proposed by this node as the active one",
+                "Log entries proposed by this node while active",
                 &self.entries,
             ),
             (
@@ -50,7 +50,7 @@ impl ProposedMetrics {
         }
         registry.register_with_unit(
             "raft_proposed",
-            "Keys and values in the proposed transactions",
+            "Size of the keys and values in the proposed transactions",
             Unit::Bytes,
             self.bytes.clone(),
         );

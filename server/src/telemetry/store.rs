@@ -1,4 +1,4 @@
-//! The gauges of the replicated store. Holds what it is told, and asks nobody.
+//! Metrics of the replicated store. Other modules set the values.
 
 use std::sync::atomic::Ordering;
 
@@ -8,26 +8,26 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::proposed::ProposedMetrics;
 
-/// What the node tells of its replicated store; set by whoever knows.
+/// The replicated store's metrics, which the node monitor updates.
 #[derive(Clone, Debug, Default)]
 pub struct StoreMetrics {
     /// Current term.
     pub term: Gauge,
-    /// Id of the leader, 0 while none is known.
+    /// ID of the leader, or 0 if none is known.
     pub leader_id: Gauge,
-    /// 1 while this node is the active one.
+    /// 1 while this node is the active node.
     pub active: Gauge,
     /// 1 while this node is unsealed.
     pub unsealed: Gauge,
-    /// 1 while this node hears of a leader with a quorum.
+    /// 1 while this node is in contact with a leader that has a quorum.
     pub quorum: Gauge,
     /// Index of the last applied entry.
     pub applied_index: Gauge,
     /// Revision of the last transaction.
     pub revision: Gauge,
-    /// Bytes of log since the last snapshot.
+    /// Bytes written to the log since the last snapshot.
     pub log_bytes: Gauge,
-    /// What this node proposed as the active one.
+    /// What this node has proposed while active.
     pub proposed: ProposedMetrics,
     rows_read: Counter,
     /// 1 while the expiration manager is held after a restore.
@@ -39,22 +39,22 @@ pub struct StoreMetrics {
 }
 
 impl StoreMetrics {
-    /// Shows how many rows of the state were read since the process began.
+    /// Sets the number of state rows read since the process started.
     pub fn set_rows_read(&self, rows: u64) {
         self.rows_read.inner().store(rows, Ordering::Relaxed);
     }
 
     pub(super) fn register(&self, registry: &mut Registry) {
         let (term, leader) = (self.term.clone(), self.leader_id.clone());
-        registry.register("raft_term", "Current term", term);
+        registry.register("raft_term", "Current Raft term", term);
         registry.register(
             "raft_leader_id",
-            "Id of the leader, 0 while none is known",
+            "ID of the leader, or 0 if none is known",
             leader,
         );
         registry.register(
             "active",
-            "1 while this node is the active one",
+            "1 while this node is the active node",
             self.active.clone(),
         );
         registry.register(
@@ -64,7 +64,7 @@ impl StoreMetrics {
         );
         registry.register(
             "quorum",
-            "1 while this node hears of a leader with a quorum",
+            "1 while this node is in contact with a leader that has a quorum",
             self.quorum.clone(),
         );
         let applied = self.applied_index.clone();
@@ -81,11 +81,11 @@ impl StoreMetrics {
         let (bytes, voters) = (self.log_bytes.clone(), self.voters.clone());
         registry.register_with_unit(
             "raft_log",
-            "Log since the last snapshot",
+            "Size of the Raft log since the last snapshot",
             Unit::Bytes,
             bytes,
         );
-        registry.register("raft_voters", "Voting members", voters);
+        registry.register("raft_voters", "Number of voting members", voters);
         registry.register(
             "expiration_held",
             "1 while the expiration manager is held after a restore",
@@ -95,7 +95,7 @@ impl StoreMetrics {
         let rows_read = self.rows_read.clone();
         registry.register(
             "state_rows_read",
-            "Rows of the state that were read",
+            "Rows read from the state",
             rows_read,
         );
         let unit = Unit::Other("milliseconds".into());

@@ -1,5 +1,6 @@
-//! `seal "transit"`: the transit engine of another server (Vault, OpenBao) seals the root key. Its
-//! token is renewed while this process runs; it is never logged.
+//! The `seal "transit"` provider. The transit engine of another server, such as Vault or OpenBao,
+//! encrypts the root key. The provider's token is renewed while this process runs, and is never
+//! logged.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -25,10 +26,11 @@ const RENEW_AFTER_MIN: Duration = Duration::from_secs(1);
 const RENEW_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// Interval at which a token that is not renewable is re-read, in case it was replaced.
 const REREAD_TOKEN_AFTER: Duration = Duration::from_secs(5);
-/// Room for a question: one that holds the root key must not be moved while it grows.
+/// The request buffer's initial capacity. Reallocating it would leave a copy of the root key in
+/// memory.
 const QUESTION_BYTES: usize = 4 * 1_024;
 
-/// The provider.
+/// The transit provider.
 pub struct Transit {
     config: TransitSeal,
     /// Hash of the last token that turned out not to be renewable.

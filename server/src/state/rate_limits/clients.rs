@@ -1,8 +1,9 @@
-//! What clients have used, in memory of a fixed size. A client has a slot of its own in one of a few
-//! places that its address gives under a key of this process. A slot is given to another client
-//! only when it says no more than a new one; who finds none shares a window with others of the same
-//! limit. So nobody gets more by pushing others out, or by being pushed out: with more clients in an
-//! interval than there are slots, some are refused too early, and none too late.
+//! Per-client rate limit usage, in a fixed-size, set-associative table. A per-process keyed hash of
+//! the client's address selects a set of slots.
+//!
+//! A slot is reused only once its window has expired. A client that finds no slot shares a window
+//! with others under the same limit. A client thus gains nothing by evicting others or by being
+//! evicted. With more clients than slots, some are rejected too early, but none too late.
 
 use std::{
     collections::BTreeMap,
@@ -14,27 +15,27 @@ use tenure_core::quota::{Rule, Verdict, Window};
 
 use crate::limits::{RATE_CLIENTS_SHARDS, RATE_CLIENTS_SLOTS, RATE_SHARED_WINDOWS};
 
-/// Places of one client.
+/// The number of slots per set.
 const WAYS: usize = 8;
-/// Groups of places in one shard.
+/// The number of sets per shard.
 const SETS: usize = RATE_CLIENTS_SLOTS / RATE_CLIENTS_SHARDS / WAYS;
 
 #[derive(Clone, Copy, Default)]
 struct Slot {
     address: [u8; 16],
-    /// The number of the limit.
+    /// The ID of the rate limit.
     rule: u64,
     window: Window,
 }
 
-/// One part of the slots, under a lock of its own.
+/// A part of the table with its own lock.
 struct Shard {
     slots: Box<[[Slot; WAYS]]>,
-    /// What those share who have no slot, by limit and a part of their hash.
+    /// The windows shared by clients without a slot, keyed by limit and part of the client's hash.
     shared: BTreeMap<(u64, usize), Window>,
 }
 
-/// All clients.
+/// The usage of all clients.
 pub struct Clients {
     shards: Box<[Mutex<Shard>]>,
     hasher: RandomState,
@@ -56,7 +57,7 @@ impl Default for Clients {
 }
 
 impl Clients {
-    /// Takes one request of a client.
+    /// Counts one request from a client.
     pub fn take(&self, rule: &Rule, address: [u8; 16], now_ms: u64) -> Verdict {
         let hash = self.hasher.hash_one((address, rule.id));
         let part = |hash: u64, of: usize| usize::try_from(hash % of as u64).unwrap_or(0);
@@ -76,7 +77,7 @@ impl Clients {
                 *slot = Slot {
                     address,
                     rule: rule.id,
-                    // It may be one of those who shared: what they used is taken to be its own.
+                    // The client may have used the shared window, so it inherits that usage.
                     window: before.copied().unwrap_or_default(),
                 };
                 slot.window.take(rule, now_ms)
@@ -126,8 +127,8 @@ mod tests {
                 Verdict::Served(_)
             ));
         }
-        // Most slots were given away before those who share one window had used it up, and what is
-        // shared is bounded.
+        // Most slots are assigned before the shared windows run out, and the shared allowance is
+        // bounded.
         assert!(served > RATE_CLIENTS_SLOTS as u64 * 2 / 3, "{served}");
         let shared = RATE_CLIENTS_SHARDS * RATE_SHARED_WINDOWS * 3;
         assert!(served <= (RATE_CLIENTS_SLOTS + shared) as u64, "{served}");
@@ -135,7 +136,7 @@ mod tests {
             clients.take(&rule, address(7), 20),
             Verdict::Refused(_)
         ));
-        // Those who have shared get no second allowance when places come free.
+        // Clients that shared a window get no second allowance.
         for n in 1_000..1_000 + crowd {
             clients.take(&rule, address(n), 30);
             clients.take(&rule, address(n), 30);
@@ -143,7 +144,7 @@ mod tests {
         let again = (1_000..1_000 + crowd)
             .filter(|n| matches!(clients.take(&rule, address(*n), 40), Verdict::Served(_)));
         assert_eq!(again.count(), 0);
-        // And all of it is over with the interval.
+        // All usage resets after the interval.
         assert_eq!(clients.take(&rule, address(7), 60_001), Verdict::Served(2));
     }
 

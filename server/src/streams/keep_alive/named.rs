@@ -1,7 +1,8 @@
-//! What a message does for tokens that it names: for each of them a call that renews it, and one that
-//! renews its leases. Both are made with that token, through the pipeline, as if it had sent them.
+//! Renews the tokens that a keep-alive message names. Each gets one call that renews the token and
+//! one that renews its leases. Both go through the pipeline as that token.
 //!
-//! **Invariant:** no token and no lease keeps the others from being renewed, or their answer from coming in time.
+//! **Invariant:** no token or lease can prevent the others from being renewed, or delay the
+//! response beyond its timeout.
 
 use std::time::Duration;
 
@@ -23,19 +24,18 @@ use crate::{
     pipeline::{AnyCall, CallOptions, Pipeline},
 };
 
-/// By when the calls of a message are done.
+/// The deadlines for a message's calls.
 #[derive(Clone, Copy)]
 struct Ends {
     tokens: Instant,
     leases: Instant,
 }
 
-/// Renews the stream's `own` leases and what a message says of tokens that it names; the answers come in the order of
-/// the message.
+/// Renews the stream token's `own` leases and the named tokens. Results are in request order.
 ///
 /// # Errors
-/// The message is wrong, the stream's token isn't valid, or this node can't serve it: what is wrong with another token
-/// or with a lease is in its answer.
+/// The message is invalid, the stream's token is invalid, or this node cannot serve it. A failure
+/// of a named token or a lease is reported in its result instead.
 pub(super) async fn renew(
     pipeline: &Pipeline,
     caller: (&MetadataMap, &Extensions),
@@ -45,8 +45,8 @@ pub(super) async fn renew(
     let leases: usize = tokens.iter().map(|token| token.renewals.len()).sum();
     if tokens.len() > KEEP_ALIVE_TOKENS_MAX || leases > LEASES_RENEWED_AT_ONCE_MAX {
         let message = format!(
-            "tokens: at most {KEEP_ALIVE_TOKENS_MAX} in a message, with at most \
-             {LEASES_RENEWED_AT_ONCE_MAX} leases"
+            "a message can name at most {KEEP_ALIVE_TOKENS_MAX} tokens, with at most \
+             {LEASES_RENEWED_AT_ONCE_MAX} leases in total"
         );
         return Err(Error::invalid_argument(message).into());
     }
@@ -58,8 +58,8 @@ pub(super) async fn renew(
     let renewed = tokens
         .into_iter()
         .map(|token| renew_one(pipeline, caller, ends, token));
-    // All at once: those whose auth method waits for another system take no time from the others. Their commits go
-    // into the log together.
+    // Run them concurrently, so that an auth method that waits for an external system does not
+    // delay the others, and so that their commits share log entries.
     let own = renew_own(pipeline, caller, ends, own);
     let (results, tokens) = try_join(own, try_join_all(renewed)).await?;
     Ok(v1::KeepAliveResponse { results, tokens })
@@ -85,8 +85,8 @@ async fn renew_own(
     }
 }
 
-/// What a refusal to the stream's own leases is for a message that names tokens: only what is wrong with the stream's
-/// token or with the message ends the stream.
+/// Handles a failure to renew the stream token's own leases. Only an invalid token or an invalid
+/// message closes the stream. Other errors are reported per lease.
 fn own_refused(error: Status, leases: Vec<String>) -> Result<Vec<v1::LeaseRenewed>, Status> {
     match error.code() {
         Code::Unauthenticated | Code::InvalidArgument => Err(error),
@@ -149,7 +149,8 @@ async fn renew_one(
     Ok(answer)
 }
 
-/// Makes a call in the name of a token, until `end`. The outer error is this node's: another one may serve the message.
+/// Makes a pipeline call with the given metadata and deadline. The outer error means that this node
+/// is unavailable, so another node may be able to serve the message.
 async fn call<C>(
     pipeline: &Pipeline,
     (metadata, extensions): (&MetadataMap, &Extensions),
@@ -173,7 +174,8 @@ where
     }
 }
 
-/// Whether it is about a system that a token or a lease depends on, which isn't that of the others.
+/// Returns whether the error concerns an external system, which affects only the token or lease
+/// that depends on it.
 fn is_of_another_system(error: &Status) -> bool {
     reason(error) == "SYSTEM_UNREACHABLE"
 }
@@ -183,7 +185,7 @@ fn reason(error: &Status) -> String {
     info.map_or_else(|| "UNKNOWN".to_owned(), |info| info.reason)
 }
 
-/// The answer of a token, and of its leases, that a call was refused to.
+/// Returns a result that reports an error for a token and each of its leases.
 fn refused(error: &Status, leases: Vec<String>) -> v1::TokenRenewed {
     let (reason, message) = (reason(error), error.message().to_owned());
     let refused = |lease_id| v1::LeaseRenewed {
@@ -200,7 +202,8 @@ fn refused(error: &Status, leases: Vec<String>) -> v1::TokenRenewed {
     }
 }
 
-/// The metadata of the stream with another token in it. `None`: no token is like that.
+/// Returns the stream's metadata with its token replaced, or `None` if the token is not a valid
+/// header value.
 fn with_token(metadata: &MetadataMap, token: &str) -> Option<MetadataMap> {
     let text = Zeroizing::new(format!("Bearer {token}"));
     let mut value = MetadataValue::try_from(text.as_str()).ok()?;
