@@ -228,8 +228,11 @@ mod tests {
         assert!(made.unwrap().success());
         let options = BTreeMap::from([("file_path".into(), pipe.display().to_string())]);
         let config = AuditDevice::new("a", "file", "", options, false).unwrap();
-        let device = Device::start(config, Some("it hangs".to_owned()));
-        assert_eq!(device.problem().as_deref(), Some("it hangs"));
+        let device = Device::start(config, Some("the device is not responding".to_owned()));
+        assert_eq!(
+            device.problem().as_deref(),
+            Some("the device is not responding")
+        );
         let reader = std::thread::spawn(|| fs::File::open(pipe).unwrap());
         assert!(device.opens().await);
         assert_eq!(device.problem(), None);

@@ -230,7 +230,9 @@ impl Audit {
                 problems.clear(BLOCKED);
                 problems.set(
                     DEVICE_FAILS,
-                    format!("requests are being audited, but not on all configured devices: {told}"),
+                    format!(
+                        "requests are being audited, but not on all configured devices: {told}"
+                    ),
                 );
             }
             (false, true) => {
@@ -273,7 +275,11 @@ impl InForce {
         match old.filter(|_| works) {
             Some(old) if !device.opens().await => {
                 let (path, problem) = (&device.config.path, device.problem().unwrap_or_default());
-                tracing::error!(device = path, problem, "failed to open the new audit target; keeping the old one");
+                tracing::error!(
+                    device = path,
+                    problem,
+                    "failed to open the new audit target; keeping the old one"
+                );
                 let told = format!("{path}/: failed to open the new target: {problem}");
                 (Arc::clone(old), Some(told))
             }

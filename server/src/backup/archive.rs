@@ -193,7 +193,9 @@ impl Unpacker {
                 Form::Bare => return Ok(Some(self.input.split().freeze())),
                 Form::Packed(packed) if packed.ended && self.input.is_empty() => return Ok(None),
                 Form::Packed(packed) if packed.ended => {
-                    return Err(FormatError::Malformed("trailing data after the end of the archive"));
+                    return Err(FormatError::Malformed(
+                        "trailing data after the end of the archive",
+                    ));
                 }
                 Form::Packed(packed) => match packed.step(&mut self.input)? {
                     None => return Ok(None),

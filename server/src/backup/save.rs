@@ -54,7 +54,8 @@ impl Saves {
     async fn frames(&self, pipeline: &Pipeline, context: &Context) -> Result<Frames, Status> {
         let turn = Arc::clone(&self.0).try_acquire_owned();
         let turn = turn.map_err(|_| {
-            let message = format!("this node is already streaming the maximum of {SAVES_MAX} snapshots");
+            let message =
+                format!("this node is already streaming the maximum of {SAVES_MAX} snapshots");
             Status::from(Error::new(Code::ResourceExhausted, "OVERLOADED", message))
         })?;
         let read = pipeline

@@ -154,7 +154,8 @@ impl Search {
                 let ended = databases.end(server, users).await?;
                 let gone = ended.iter().filter(|refused| refused.is_none()).count();
                 tracing::info!(gone, "dropped database users without a lease");
-                let late = (ended.len() < users.len()).then(|| "timed out before all users were dropped".to_owned());
+                let late = (ended.len() < users.len())
+                    .then(|| "timed out before all users were dropped".to_owned());
                 problem = ended.into_iter().flatten().next().or(late).or(problem);
             }
         }

@@ -61,7 +61,10 @@ pub fn start(state: State, credentials: Arc<Credentials>, end: CancellationToken
         loop {
             let began = Instant::now();
             if let Err(error) = changer.look().await {
-                tracing::debug!(reason = error.reason, "scan for due password rotations failed; retrying");
+                tracing::debug!(
+                    reason = error.reason,
+                    "scan for due password rotations failed; retrying"
+                );
             }
             sleep(LOOK_EVERY.max(began.elapsed() * REST)).await;
         }

@@ -104,8 +104,12 @@ impl Unaudited {
         let node = node.clone();
         tokio::spawn(async move {
             match node.hand_over(None).await {
-                Ok(_) => tracing::warn!("transferred leadership because no audit device works on this node"),
-                Err(error) => tracing::warn!(%error, "no audit device works on the leader, and transferring leadership failed"),
+                Ok(_) => tracing::warn!(
+                    "transferred leadership because no audit device works on this node"
+                ),
+                Err(error) => {
+                    tracing::warn!(%error, "no audit device works on the leader, and transferring leadership failed")
+                }
             }
         });
     }

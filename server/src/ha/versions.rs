@@ -22,7 +22,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 pub fn start(state: State, end: CancellationToken) {
     tokio::spawn(end.run_until_cancelled_owned(async move {
         while let Err(error) = add(&state).await {
-            tracing::debug!(reason = error.reason, "failed to record this version in the version history; retrying");
+            tracing::debug!(
+                reason = error.reason,
+                "failed to record this version in the version history; retrying"
+            );
             sleep(RETRY_AFTER).await;
         }
     }));

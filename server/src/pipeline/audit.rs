@@ -135,7 +135,9 @@ impl Pipeline {
             _ => None,
         };
         let error = match &answer {
-            _ if noted.is_elsewhere => Some("this node is no longer the active node; the request was forwarded"),
+            _ if noted.is_elsewhere => {
+                Some("this node is no longer the active node; the request was forwarded")
+            }
             // As in Vault, a missing secret is not recorded as an error.
             Err(status) if has_reason(status, &["SECRET_NOT_FOUND"]) => None,
             Err(status) => Some(status.message()),

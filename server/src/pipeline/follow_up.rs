@@ -201,8 +201,7 @@ impl Issuing {
                 .into_inner()
                 .unwrap_or_else(PoisonError::into_inner)),
             false => {
-                let message =
-                    "the token became invalid or the mount was removed while the credential \
+                let message = "the token became invalid or the mount was removed while the credential \
                      was being created; the credential is being revoked";
                 Err(Error::new(Code::Aborted, "LEASE_ENDED", message))
             }
@@ -260,7 +259,9 @@ async fn wait_for_end(
             && let EndOf::Prefix(prefix, _) = &end.of
             && (problem.is_some() || is_late)
         {
-            tracing::warn!("force-revoking leases: their credentials may remain in the external system");
+            tracing::warn!(
+                "force-revoking leases: their credentials may remain in the external system"
+            );
             let let_go: Rule<'_> =
                 &|context, _| Ok(credential::let_go(context, prefix, CLEANUP_ROWS_MAX)?);
             if commit(state, let_go).await? {

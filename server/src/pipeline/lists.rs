@@ -51,7 +51,8 @@ fn bounded(options: &ListOptions, rows: Option<NonZeroU32>) -> Result<ListWindow
         return Ok(window);
     };
     if options.all_pages && window.limit.is_some_and(|limit| limit > rows) {
-        let message = format!("permission denied: a policy limits this list to {rows} names per request");
+        let message =
+            format!("permission denied: a policy limits this list to {rows} names per request");
         return Err(Error::new(
             Code::PermissionDenied,
             "PERMISSION_DENIED",
@@ -64,7 +65,8 @@ fn bounded(options: &ListOptions, rows: Option<NonZeroU32>) -> Result<ListWindow
 
 /// Returns the error for a list that has no pages or no names, and so cannot enforce the policy.
 fn unkept() -> Error {
-    let message = "permission denied: a policy sets a list constraint that this endpoint cannot enforce";
+    let message =
+        "permission denied: a policy sets a list constraint that this endpoint cannot enforce";
     Error::new(Code::PermissionDenied, "PERMISSION_DENIED", message)
 }
 

@@ -233,7 +233,9 @@ pub fn not_wrapped() -> Error {
 fn in_cubbyhole(json: &[u8]) -> Result<Secret<Vec<u8>>, Error> {
     let text = std::str::from_utf8(json).ok();
     let text = text.and_then(|text| serde_json::to_string(text).ok());
-    let text = Zeroizing::new(text.ok_or_else(|| Error::internal("the response to wrap is not valid UTF-8"))?);
+    let text = Zeroizing::new(
+        text.ok_or_else(|| Error::internal("the response to wrap is not valid UTF-8"))?,
+    );
     Ok(Secret::new(
         [br#"{"response":"#, text.as_bytes(), b"}"].concat(),
     ))

@@ -96,7 +96,8 @@ fn mount_secret(root: &Secret<String>) -> Result<Request<Box<dyn AnyCall>>, RunE
     });
     let mut request = Request::new(mount);
     let token = root.expose().parse();
-    let token = token.map_err(|_| RunError::Dev("the root token is not a valid header value".to_owned()))?;
+    let token = token
+        .map_err(|_| RunError::Dev("the root token is not a valid header value".to_owned()))?;
     request.metadata_mut().insert("x-vault-token", token);
     let deadline = Instant::now() + DEV_MOUNT_WAIT;
     request.extensions_mut().insert(Deadline(deadline));

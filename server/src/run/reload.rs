@@ -57,7 +57,9 @@ impl Reload {
             let address = &listener.address;
             match tls.reload(files).await {
                 Ok(()) => tracing::info!(%address, "reloaded TLS certificates"),
-                Err(error) => tracing::error!(%address, %error, "failed to reload TLS certificates; keeping the previous ones"),
+                Err(error) => {
+                    tracing::error!(%address, %error, "failed to reload TLS certificates; keeping the previous ones")
+                }
             }
         }
     }
@@ -79,7 +81,10 @@ impl Reload {
             tracing::warn!("{warning}");
         }
         for key in needs_restart(&self.config, &new) {
-            tracing::warn!(key, "this setting changed, but takes effect only after a restart");
+            tracing::warn!(
+                key,
+                "this setting changed, but takes effect only after a restart"
+            );
         }
         self.logs.set_level(new.log.level);
         self.state.ttl.store(Arc::new(ttl));

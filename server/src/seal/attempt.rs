@@ -111,7 +111,10 @@ mod tests {
         assert!(give(1, Standing::Right).is_none());
         assert!(give(9, Standing::Unjudged).is_none());
         assert!(give(2, Standing::Right).is_none());
-        assert!(give(2, Standing::Right).is_none(), "a duplicate must not count");
+        assert!(
+            give(2, Standing::Right).is_none(),
+            "a duplicate must not count"
+        );
         let complete = give(3, Standing::Right).unwrap();
         assert!(complete == [share(1), share(2), share(3)]);
         attempt.judge_again(|given| *given != share(2));

@@ -65,9 +65,7 @@ pub async fn seal_checked(provider: &dyn Provider, root: &RootKey) -> Result<Sto
 }
 
 fn other_provider(of_cluster: &str, of_node: &str) -> String {
-    format!(
-        "the cluster uses seal {of_cluster:?}, but the configuration has seal {of_node:?}"
-    )
+    format!("the cluster uses seal {of_cluster:?}, but the configuration has seal {of_node:?}")
 }
 
 /// Exponential backoff with jitter, so that nodes that start together do not retry together.

@@ -135,7 +135,8 @@ impl Gate {
 
     async fn provider_key(&self) -> Result<ProviderKey, Status> {
         let provider = self.provider.as_ref();
-        let provider = provider.ok_or_else(|| Status::internal("this node has no seal provider"))?;
+        let provider =
+            provider.ok_or_else(|| Status::internal("this node has no seal provider"))?;
         let mut question = {
             let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
             let known = asked.as_ref().filter(|question| is_in_force(question));
@@ -145,7 +146,11 @@ impl Gate {
         let answered = question.wait_for(Option::is_some).await;
         let answered = answered.ok().and_then(|answered| answered.clone());
         answered.map_or_else(
-            || Err(Status::unavailable("the request to the seal provider failed unexpectedly")),
+            || {
+                Err(Status::unavailable(
+                    "the request to the seal provider failed unexpectedly",
+                ))
+            },
             |answered| answered.key,
         )
     }
@@ -242,7 +247,8 @@ impl JoinGate for Gate {
             tracing::warn!(
                 name,
                 address,
-                "admitted a new node that has access to the seal provider"
+                "admitted a new node that has access to the seal provider; to allow only \
+                 joins with a join token, set join_token_required"
             );
         } else {
             tracing::info!(

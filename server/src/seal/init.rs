@@ -100,8 +100,9 @@ impl InitPlan {
             (self.shares, self.threshold, "secret_")
         };
         let number = |field: &str, value: u32| {
-            u8::try_from(value)
-                .map_err(|_| Error::invalid_argument(format!("{prefix}{field} must be at most 255")))
+            u8::try_from(value).map_err(|_| {
+                Error::invalid_argument(format!("{prefix}{field} must be at most 255"))
+            })
         };
         let shares = number("shares", shares)?;
         let threshold = number("threshold", threshold)?;

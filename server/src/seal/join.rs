@@ -59,7 +59,9 @@ impl Sealer {
                     told = Some((error.message, Instant::now()));
                 }
                 true => {}
-                false => tracing::debug!(reason = error.reason, "no cluster member is reachable yet"),
+                false => {
+                    tracing::debug!(reason = error.reason, "no cluster member is reachable yet")
+                }
             }
             // A rejection is unlikely to be resolved quickly.
             sleep(if is_refused {
@@ -189,7 +191,9 @@ pub async fn peer_address_of(api_address: &str) -> Result<String, Error> {
 
 async fn read_token(path: &std::path::Path) -> std::io::Result<Zeroizing<String>> {
     if tokio::fs::metadata(path).await?.len() > JOIN_TOKEN_BYTES_MAX {
-        return Err(std::io::Error::other("the file is too large to be a join token"));
+        return Err(std::io::Error::other(
+            "the file is too large to be a join token",
+        ));
     }
     Ok(Zeroizing::new(tokio::fs::read_to_string(path).await?))
 }

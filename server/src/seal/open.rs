@@ -212,7 +212,9 @@ async fn opens_for_good(node: &Node, keys: &Keys, root: &RootKey) -> bool {
         match read_plain::<Keyrings>(&StateView(view), &()) {
             Ok(Some(sealed)) if Keyring::open(root, &sealed).is_ok() => return true,
             Ok(Some(_)) => {
-                tracing::warn!("the key shares that unsealed this node are no longer valid; sealing");
+                tracing::warn!(
+                    "the key shares that unsealed this node are no longer valid; sealing"
+                );
                 seal(node, keys).await;
                 return false;
             }

@@ -34,7 +34,10 @@ pub fn start(state: State, problems: Arc<Problems>, end: CancellationToken) {
                 }
                 Err(error) => {
                     failed += 1;
-                    tracing::debug!(reason = error.reason, "automatic barrier key rotation check failed");
+                    tracing::debug!(
+                        reason = error.reason,
+                        "automatic barrier key rotation check failed"
+                    );
                     if failed >= STUCK_LOOKS {
                         let text = format!(
                             "Failed to check whether the barrier key is due for rotation, \

@@ -280,7 +280,13 @@ mod tests {
             sleep(Duration::from_millis(1)).await;
         }
         let third = timeout(CLUSTER_WAIT / 2, give(3)).await;
-        assert_eq!(third.expect("a share was blocked by another verification").unwrap().progress, 1);
+        assert_eq!(
+            third
+                .expect("a share was blocked by another verification")
+                .unwrap()
+                .progress,
+            1
+        );
         assert!(!tried.is_finished());
         tried.abort();
         sealer.node.shutdown().await;

@@ -93,16 +93,12 @@ impl StoreMetrics {
         );
         self.proposed.register(registry);
         let rows_read = self.rows_read.clone();
-        registry.register(
-            "state_rows_read",
-            "Rows read from the state",
-            rows_read,
-        );
+        registry.register("state_rows_read", "Rows read from the state", rows_read);
         let unit = Unit::Other("milliseconds".into());
         let skew = self.clock_skew_ms.clone();
         registry.register_with_unit(
             "clock_skew",
-            "Cluster time minus this wall clock",
+            "This node's wall clock minus the median of the voters' wall clocks",
             unit,
             skew,
         );

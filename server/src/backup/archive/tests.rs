@@ -19,7 +19,10 @@ async fn packed(frames: Vec<Result<Bytes, Status>>) -> (Vec<u8>, bool) {
     let mut all = Vec::new();
     while let Some(piece) = pieces.next().await {
         let Ok(piece) = piece else {
-            assert!(pieces.next().await.is_none(), "the stream continued after an error");
+            assert!(
+                pieces.next().await.is_none(),
+                "the stream continued after an error"
+            );
             return (all, false);
         };
         all.extend_from_slice(&piece);

@@ -75,8 +75,9 @@ impl Aws {
             Some(keys) => keys.clone(),
             None => {
                 let found = timeout_at(deadline, self.finder.find()).await;
-                let late =
-                    |_| Failed::Unsent("timed out looking up the node's own AWS credentials".to_owned());
+                let late = |_| {
+                    Failed::Unsent("timed out looking up the node's own AWS credentials".to_owned())
+                };
                 found.map_err(late)?.map_err(Failed::Unsent)?
             }
         };

@@ -113,7 +113,8 @@ impl Aws {
         let shown = last.as_ref().and_then(making.shown);
         let shown =
             shown.map(|shown| MadeCredential::Done(Some(Zeroizing::new(shown.into_bytes()))));
-        let no_keys = || MadeCredential::Unreachable("the AWS response contains no access keys".to_owned());
+        let no_keys =
+            || MadeCredential::Unreachable("the AWS response contains no access keys".to_owned());
         (shown.unwrap_or_else(no_keys), made)
     }
 

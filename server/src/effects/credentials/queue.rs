@@ -76,7 +76,10 @@ impl Ender {
             let next = match self.start_due().await {
                 Ok(next) => next,
                 Err(error) => {
-                    tracing::debug!(reason = error.reason, "failed to scan the revocation queue; retrying");
+                    tracing::debug!(
+                        reason = error.reason,
+                        "failed to scan the revocation queue; retrying"
+                    );
                     Some(Duration::from_millis(DATABASE_RETRY_MS_MIN))
                 }
             };

@@ -337,7 +337,8 @@ impl Pool {
 
     async fn session(&self, deadline: Instant) -> Result<InUse<'_>, String> {
         let place = timeout_at(deadline, self.places.acquire()).await;
-        let place = place.map_err(|_| "timed out waiting for a free database connection".to_owned())?;
+        let place =
+            place.map_err(|_| "timed out waiting for a free database connection".to_owned())?;
         let place = place.map_err(|_| "the connection pool is closed".to_owned())?;
         let in_use = |session| InUse {
             session,

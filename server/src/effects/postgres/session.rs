@@ -157,7 +157,9 @@ impl Session {
         let time = self.value(&statements::deadline(), deadline).await?;
         match is_in_time() {
             true => Ok(time),
-            false => Err(Failed::Refused("timed out before the statements could run".to_owned())),
+            false => Err(Failed::Refused(
+                "timed out before the statements could run".to_owned(),
+            )),
         }
     }
 

@@ -234,7 +234,9 @@ async fn of_too_many_watches_the_oldest_end() {
         streams.push(watch_of(&health, SERVICE_READY).await);
     }
     let ends = async { while streams[0].next().await.is_some() {} };
-    timeout(PATIENCE, ends).await.expect("the oldest watch must be closed");
+    timeout(PATIENCE, ends)
+        .await
+        .expect("the oldest watch must be closed");
     for stream in &mut streams[1..] {
         assert!(stream.next().await.is_some_and(|told| told.is_ok()));
         let more = timeout(Duration::from_millis(1), stream.next()).await;

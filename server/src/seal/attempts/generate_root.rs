@@ -302,7 +302,10 @@ impl Attempts {
             Err(_) => return Err(in_doubt(&response.info)),
         }
         let accessor = response.info.accessor.as_ref().map(Accessor::as_str);
-        tracing::warn!(accessor, "generated a root token with a threshold of key shares");
+        tracing::warn!(
+            accessor,
+            "generated a root token with a threshold of key shares"
+        );
         Ok(encoded)
     }
 

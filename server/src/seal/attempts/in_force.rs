@@ -89,7 +89,8 @@ impl Attempts {
         };
         if !has_shares {
             let provider = self.provider.as_deref();
-            let provider = provider.ok_or_else(|| Error::internal("this node has no seal provider"))?;
+            let provider =
+                provider.ok_or_else(|| Error::internal("this node has no seal provider"))?;
             let root = RootKey::generate(&mut SystemRandom);
             let stored = seal_checked(provider, &root).await?;
             let candidate = Candidate::of_provider(root, stored);
@@ -158,8 +159,10 @@ impl Attempts {
             }
             sleep(LOOK_AGAIN_AFTER).await;
         }
-        tracing::error!("it is unknown whether the new key is active; keep both the old and the new key \
-             shares");
+        tracing::error!(
+            "it is unknown whether the new key is active; keep both the old and the new key \
+             shares"
+        );
         false
     }
 

@@ -87,8 +87,10 @@ impl AwsKms {
     pub fn new(config: AwsKmsSeal) -> Self {
         let is_plain = |url: &String| url.starts_with("http://");
         if config.endpoint.is_none() && url_of_environment().is_some_and(|url| is_plain(&url)) {
-            tracing::warn!("AWS_KMS_ENDPOINT does not use TLS, so the root key crosses the network in \
-                 plain text");
+            tracing::warn!(
+                "AWS_KMS_ENDPOINT does not use TLS, so the root key crosses the network in \
+                 plain text"
+            );
         }
         Self {
             config,
@@ -157,7 +159,9 @@ impl AwsKms {
         let (status, body) = answer.map_err(|unanswered| failed(unanswered.problem))?;
         if status != 200 {
             let Refused { code, message } = serde_json::from_slice(&body).unwrap_or_default();
-            return Err(failed(format!("AWS KMS responded {status}: {code} {message}")));
+            return Err(failed(format!(
+                "AWS KMS responded {status}: {code} {message}"
+            )));
         }
         // Omit the parser's error, which may quote the response.
         serde_json::from_slice(&body).map_err(|_| failed("failed to parse the AWS KMS response"))
