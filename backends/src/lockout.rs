@@ -105,6 +105,10 @@ impl Failures {
 /// Who somebody says to be at an auth method.
 pub struct LoginAttempt {
     mount: MountId,
+    /// The auth method's path, for the log.
+    pub mount_path: String,
+    /// The user or role name, for the log. Unlike `name`, it is never a secret.
+    pub display_name: String,
     name: String,
     /// Whether there is such a user. Who is made after others have tried the name begins anew.
     exists: bool,
@@ -130,12 +134,14 @@ impl Request<'_> {
     ///
     /// # Errors
     /// Too many logins under this name have failed.
-    pub fn claim(&mut self, name: &str, exists: bool) -> Result<(), Refusal> {
+    pub fn claim(&mut self, name: &str, display_name: &str, exists: bool) -> Result<(), Refusal> {
         let (context, mount) = (self.context, self.mount.id);
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
         let kept = self.get::<Failures>(name)?;
         let claim = LoginAttempt {
             mount,
+            mount_path: format!("{}/", self.mount.path.as_str()),
+            display_name: display_name.to_owned(),
             name: name.to_owned(),
             exists,
             hash: key.name,
@@ -326,6 +332,8 @@ mod tests {
         let bytes = [number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes(); 2].concat();
         LoginAttempt {
             mount,
+            mount_path: String::new(),
+            display_name: String::new(),
             name: String::new(),
             exists: true,
             hash: NameHash::from_slice(&bytes).unwrap(),

@@ -31,6 +31,8 @@ impl Pipeline {
             if let Err(error) = lock_user(&state, &failed, &attempt).await {
                 tracing::warn!(
                     reason = error.reason,
+                    mount = attempt.mount_path,
+                    name = attempt.display_name,
                     "failed to store a lockout; it applies only on this node"
                 );
             }
@@ -51,7 +53,11 @@ async fn lock_user(
         Ok(Some(txn).filter(|txn| !txn.is_empty()))
     });
     if locked.await? {
-        tracing::info!("locked out after too many failed logins");
+        tracing::info!(
+            mount = attempt.mount_path,
+            name = attempt.display_name,
+            "locked out after too many failed logins"
+        );
         failed.forget(attempt.hash);
     }
     Ok(())

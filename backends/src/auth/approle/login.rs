@@ -53,7 +53,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let secret_id = request.secret(&SECRET_ID)?;
     let secret_id = secret_id.unwrap_or_else(|| Secret::new(String::new()));
     let (of, exists) = RoleId::find(request, role_id)?;
-    request.claim(role_id, exists)?;
+    request.claim(role_id, &of.role, exists)?;
     let accessor = accessor(of.key.expose(), &secret_id);
     let known = request.get_live::<SecretId>((&of.role, &accessor))?;
     let is_proven = of.is_open || known.is_some();

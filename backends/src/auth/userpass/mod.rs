@@ -195,7 +195,7 @@ fn put(request: &mut Request<'_>, name: &str, user: &User) -> Result<Reply, Refu
 fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let (name, user) = (name(request), find(request)?);
     let password = password(request)?.ok_or_else(no_password)?;
-    request.claim(&name, user.is_some())?;
+    request.claim(&name, &name, user.is_some())?;
     let kept = user.as_ref().and_then(|user| user.password.clone());
     let is_right = (kept.unwrap_or_else(Hashed::of_nobody)).is_of(request, &password)?;
     // Who doesn't exist is refused by the same words, after as long.
