@@ -147,7 +147,7 @@ async fn a_pod_a_web_identity_and_a_machine_have_keys() {
     let none = found(&[("AWS_EC2_METADATA_DISABLED", "true")])
         .await
         .unwrap_err();
-    assert!(none.contains("no AWS keys are found"), "{none}");
+    assert!(none.contains("no AWS credentials found"), "{none}");
 }
 
 #[test]
