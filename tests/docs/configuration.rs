@@ -1,4 +1,4 @@
-//! docs/configuration.md and docs/agent-configuration.md: every key of a configuration, made from the tables that the parser reads by.
+//! Generates docs/configuration.md and docs/agent-configuration.md from the parser's key tables.
 
 use std::{env, fmt::Write, fs, path::Path};
 
@@ -8,27 +8,34 @@ use tenure_server::config::keys::{TABLES, VARIABLES};
 
 use crate::WRITE;
 
-const HEAD: &str = "# Configuration
+const HEAD: &str = "# Server configuration
 
-`tenure server -config=<path>` reads HCL as Vault and OpenBao do, or JSON with the same meaning, from
-files and folders (of a folder the `*.hcl` and `*.json` files, in the order of their names). `-config` may
-be given more than once: listeners add up, of all else the later file wins, and the environment goes
-before the files. In an address, `{{ GetPrivateIP }}`, `{{ GetPublicIP }}` and
-`{{ GetInterfaceIP \"eth0\" }}` stand for one of this machine, and so does a list of them from which one is
-chosen: `{{ GetPrivateInterfaces | include \"network\" \"10.0.0.0/8\" | sort \"size\" | attr \"address\" }}`.
-Lists know `include`, `exclude`, `sort`, `unique`, `offset`, `limit`, `attr` and `join`, as in Vault.
+`tenure server -config=<path>` reads HCL or the equivalent JSON, as Vault and OpenBao do. The path is a
+file or a directory. A directory's `*.hcl` and `*.json` files are read in name order.
 
-Nothing in a file is passed over without a word: what Vault knows and Tenure has no use for is a warning
-in the log, or an error where somebody would rely on it; any other key is an error. Errors name file,
-line and column. Made from the parser's own tables by `make docs`.
+`-config` can be repeated. Listeners accumulate; for other settings, the last file wins. Environment
+variables override files.
+
+An address can use a template to select one of the machine's IP addresses: `{{ GetPrivateIP }}`,
+`{{ GetPublicIP }}`, `{{ GetInterfaceIP \"eth0\" }}`, or a pipeline such as
+`{{ GetPrivateInterfaces | include \"network\" \"10.0.0.0/8\" | sort \"size\" | attr \"address\" }}`.
+As in Vault, pipelines support `include`, `exclude`, `sort`, `unique`, `offset`, `limit`, `attr` and `join`.
+
+No key is ignored silently. A Vault key that Tenure does not support causes a warning, or an error if
+ignoring it would be unsafe or misleading. Any other unknown key is an error. Errors give the file, line
+and column.
+
+`make docs` generates this page from the parser's tables.
 ";
 
-const AGENT_HEAD: &str = "# Configuration of the agent
+const AGENT_HEAD: &str = "# Agent configuration
 
-`tenure agent -config=<path>` reads HCL as Vault's agent does, or JSON with the same meaning, from files and
-folders. `-config` may be given more than once: listeners and templates add up, of all else the later file
-wins, and there is one `auto_auth`. The flags of the command go before the environment (`TENURE_LOG_LEVEL`,
-`TENURE_LOG_FORMAT`, and what `vault` names below; each also with `VAULT_` and `BAO_`), and that before the files.
+`tenure agent -config=<path>` reads HCL or the equivalent JSON from a file or directory, as Vault Agent does.
+`-config` can be repeated. Listeners and templates accumulate; for other settings, the last file wins. Only
+one `auto_auth` stanza is allowed.
+
+Flags override environment variables, which override files. The variables are `TENURE_LOG_LEVEL`,
+`TENURE_LOG_FORMAT` and those listed under `vault` below. The prefixes `VAULT_` and `BAO_` also work.
 
     auto_auth {
       method \"approle\" {
@@ -45,24 +52,28 @@ wins, and there is one `auto_auth`. The flags of the command go before the envir
       address = \"https://tenure.example.com:8200\"
     }
 
-SIGHUP has the agent read files and certificates again. The log level, what `vault` says, `template` with its sources
-and `template_config` are taken over at once; of other settings the log says that they count after a restart.
-A configuration that is no good changes nothing; a template that can't be read leaves the old templates in force.
+On SIGHUP, the agent reloads its configuration files and certificates. Changes to the log level, `vault`,
+`template` (including template sources) and `template_config` apply immediately. For other changes, the agent
+logs that a restart is required. An invalid configuration is not applied. If a template cannot be read, the
+previous templates stay in effect.
 
-Nothing in a file is passed over without a word: what Vault's agent knows and Tenure has no use for is a warning in the
-log, or an error where somebody would rely on it; any other key is an error. Errors name file, line and column. Made
-from the parser's own tables by `make docs`.
+No key is ignored silently. A Vault Agent key that Tenure does not support causes a warning, or an error if
+ignoring it would be unsafe or misleading. Any other unknown key is an error. Errors give the file, line
+and column.
+
+`make docs` generates this page from the parser's tables.
 ";
 
-/// Planted bug: an old page. Caught. That all keys are in the tables, and all in the tables are read, is held
-/// by the parser in every test that loads a configuration.
+/// Fails if a page is out of date. The parser itself checks that the tables match the keys it
+/// reads, in every test that loads a configuration.
 #[test]
 fn every_key_is_documented() {
     let mut wanted = HEAD.to_owned();
     TABLES.iter().for_each(|table| describe(table, &mut wanted));
     wanted.push_str(
-        "\n## Environment\n\nEach is known as `TENURE_…`, `BAO_…` and `VAULT_…`; the first that is set and \
-         not empty counts.\n\n| variable | stands for |\n|---|---|\n",
+        "\n## Environment variables\n\nEach variable can be prefixed with `TENURE_`, `BAO_` \
+         or `VAULT_`. The first non-empty one, in that order, is used.\n\n| Variable | \
+         Overrides |\n|---|---|\n",
     );
     for variable in VARIABLES {
         writeln!(
@@ -73,7 +84,8 @@ fn every_key_is_documented() {
         .unwrap();
     }
     wanted.push_str(
-        "| `VAULT_TOKEN`, `BAO_TOKEN` | `seal \"transit\": token`, where it isn't set |\n",
+        "| `VAULT_TOKEN`, `BAO_TOKEN` | `seal \"transit\": token`, only if that key is not \
+         set |\n",
     );
     foreign(TABLES, &mut wanted);
     is_kept("docs/configuration.md", &wanted);
@@ -90,19 +102,19 @@ fn is_kept(name: &str, wanted: &str) {
         fs::write(&page, wanted).unwrap();
     }
     let kept = fs::read_to_string(&page).unwrap_or_default();
-    assert!(kept == wanted, "{name} is old: run `make docs`");
+    assert!(kept == wanted, "{name} is out of date: run `make docs`");
 }
 
 fn describe(table: &Table, out: &mut String) {
     let title = match table.stanza {
-        "" => "Top of a file".to_owned(),
+        "" => "Top-level keys".to_owned(),
         stanza => format!("`{stanza}`"),
     };
     write!(out, "\n## {title}\n\n{}\n", table.about).unwrap();
     if table.keys.is_empty() {
         return;
     }
-    out.push_str("\n| key | takes | default | |\n|---|---|---|---|\n");
+    out.push_str("\n| Key | Type | Default | Description |\n|---|---|---|---|\n");
     for Key {
         name,
         takes,
@@ -127,11 +139,11 @@ fn describe(table: &Table, out: &mut String) {
     }
 }
 
-/// What is known of Vault and OpenBao.
+/// Appends the table of unsupported Vault and OpenBao keys.
 fn foreign(tables: &[&Table], out: &mut String) {
     out.push_str(
-        "\n## Keys of Vault and OpenBao that Tenure has no use for\n\n| key | in | what happens | why, or \
-         what to do |\n|---|---|---|---|\n",
+        "\n## Unsupported Vault and OpenBao keys\n\n| Key | Stanza | Result | Reason or \
+         alternative |\n|---|---|---|---|\n",
     );
     let mut told = Vec::new();
     let word = |table: &Table| table.stanza.split(' ').next().unwrap_or_default();
@@ -140,7 +152,7 @@ fn foreign(tables: &[&Table], out: &mut String) {
             let mut alike = tables.iter().filter(|other| word(other) == word(table));
             let is_of_another = alike.any(|other| other.key(name).is_some());
             let place = match word(table) {
-                "" => "the top".to_owned(),
+                "" => "top level".to_owned(),
                 _ if is_of_another => format!("`{}`", table.stanza),
                 place => place.to_owned(),
             };
@@ -151,7 +163,7 @@ fn foreign(tables: &[&Table], out: &mut String) {
                 Foreign::RefusedUnless(same, why) => (format!("error, unless `{same}`"), why),
             };
             let row = format!("| `{name}` | {place} | {happens} | {why} |\n");
-            // The kinds of seals share theirs.
+            // Seal types share their unsupported keys, so skip duplicate rows.
             if !told.contains(&row) {
                 out.push_str(&row);
                 told.push(row);

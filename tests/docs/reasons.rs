@@ -1,8 +1,8 @@
-//! The table of reasons (`ErrorReason` in proto/tenure/v1/errors.proto) holds all that the server says.
+//! Checks that `ErrorReason` in proto/tenure/v1/errors.proto lists every reason that the server
+//! returns.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-/// It found four reasons of quotas and streams when it was written.
 #[test]
 fn every_reason_is_in_the_table() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -15,7 +15,7 @@ fn every_reason_is_in_the_table() {
     for folder in ["core/src", "edge/src", "server/src"] {
         search(&root.join(folder), &mut said);
     }
-    assert!(said.len() > 60, "only {} reasons are found", said.len());
+    assert!(said.len() > 60, "found only {} reasons", said.len());
     let missing: Vec<_> = (said.iter())
         .filter(|reason| !table.contains(reason.as_str()))
         .collect();
@@ -36,7 +36,7 @@ fn search(folder: &Path, said: &mut BTreeSet<String>) {
     }
 }
 
-/// Texts behind a code of gRPC (`Code::X, "REASON"`), and those that a `fn reason` gives.
+/// Returns the strings that follow a gRPC code (`Code::X, "REASON"`) or that a `fn reason` returns.
 fn reasons(source: &str) -> BTreeSet<String> {
     let gives = source.contains("fn reason(");
     let parts: Vec<_> = source.split('"').collect();

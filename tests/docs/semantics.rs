@@ -1,6 +1,6 @@
-//! docs/semantics.md and docs/tokens-and-leases.md: what Tenure does, row by row, each with the tests that
-//! hold it. Made from rows.txt and statements.txt; the test fails when a page is old, or when a row names a test
-//! that isn't there. `make docs` writes them anew.
+//! Generates docs/semantics.md and docs/tokens-and-leases.md, which map behaviours to their tests,
+//! from rows.txt and statements.txt. Fails if a page is out of date or a row names a missing test.
+//! `make docs` regenerates the pages.
 
 #![allow(clippy::unwrap_used)]
 
@@ -12,10 +12,10 @@ use std::{env, fmt::Write, fs, path::Path};
 /// Set by `make docs`.
 const WRITE: &str = "TENURE_WRITE_DOCS";
 
-/// A page of tables.
+/// A generated page.
 struct Page {
     file: &'static str,
-    /// What it is made of.
+    /// Path of the source file.
     rows: &'static str,
     head: &'static str,
     columns: &'static str,
@@ -25,21 +25,23 @@ const PAGES: [Page; 2] = [
     Page {
         file: "docs/semantics.md",
         rows: "tests/docs/rows.txt",
-        head: "# Semantics\n\nWhat Tenure does, row by row, and the tests that hold each row. *Differs*: on \
-               purpose another behaviour than that of Vault and OpenBao, with the reason. *Not yet*: told, \
-               not hidden. Made from `tests/docs/rows.txt` by `make docs`; a test fails when a row names a \
-               test that isn't there.\n",
-        columns: "row | behaviour",
+        head: "# Behaviours and their tests\n\nEach row describes a behaviour of Tenure and \
+             lists the tests that verify it. *Differs* marks an intentional difference from \
+             Vault and OpenBao, with the reason. *Not yet* marks a behaviour that is not \
+             implemented.\n\n`make docs` generates this page from `tests/docs/rows.txt`. A \
+             test fails if a row names a test that does not exist.\n",
+        columns: "Topic | Behaviour",
     },
     Page {
         file: "docs/tokens-and-leases.md",
         rows: "tests/docs/statements.txt",
-        head: "# What is said of tokens and leases\n\nThe idea of Tenure comes from four texts about Vault. Each \
-               statement in them about what such a server does, in our own words, and whether Tenure does it, with \
-               the tests that show it; advice to people is left out. *Differs*: Tenure does something else, or the text is older than what Vault \
-               does now. Made from `tests/docs/statements.txt` by `make docs`; a test fails when a row names a test \
-               that isn't there.\n",
-        columns: "what is said | Tenure",
+        head: "# Token and lease behaviour compared with Vault\n\nEach row takes a published \
+             statement about Vault's tokens and leases, says whether Tenure behaves the same \
+             way, and lists the tests that verify it. *Differs* means that Tenure behaves \
+             differently, or that the statement describes an older version of \
+             Vault.\n\n`make docs` generates this page from `tests/docs/statements.txt`. A \
+             test fails if a row names a test that does not exist.\n",
+        columns: "Vault behaviour | Tenure",
     },
 ];
 
@@ -47,7 +49,7 @@ const PAGES: [Page; 2] = [
 struct Row {
     name: String,
     says: String,
-    /// File from the root of the repository, and the function in it.
+    /// Each test's file, relative to the repository root, and its function name.
     tests: Vec<(String, String)>,
     differs: String,
     left: String,
@@ -58,8 +60,8 @@ struct Section {
     rows: Vec<Row>,
 }
 
-/// Planted bugs: a row that names a test that is gone, or one that is left out; a row without a
-/// test; an old page. Caught.
+/// Fails if a row names a missing or ignored test, if a row has no test, or if a page is out of
+/// date.
 #[test]
 fn every_row_has_its_tests() {
     PAGES.iter().for_each(check);
@@ -71,7 +73,7 @@ fn check(page: &Page) {
     let mut wrong = String::new();
     for row in sections.iter().flat_map(|section| &section.rows) {
         if row.tests.is_empty() == row.left.is_empty() {
-            writeln!(wrong, "{}: needs tests, or `left`, not both", row.name).unwrap();
+            writeln!(wrong, "{}: must have either tests or `left`, but not both", row.name).unwrap();
         }
         for (file, test) in &row.tests {
             let source = fs::read_to_string(root.join(file)).unwrap_or_default();
@@ -87,10 +89,10 @@ fn check(page: &Page) {
         fs::write(&file, &wanted).unwrap();
     }
     let kept = fs::read_to_string(&file).unwrap_or_default();
-    assert!(kept == wanted, "{} is old: run `make docs`", page.file);
+    assert!(kept == wanted, "{} is out of date: run `make docs`", page.file);
 }
 
-/// Documents lead to the code by the names of files, which move. Planted bug: a file that is gone. Caught.
+/// Docs refer to source files by name, so a moved file must not leave a stale reference.
 #[test]
 fn files_that_documents_name_are_there() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -108,10 +110,10 @@ fn files_that_documents_name_are_there() {
             }
         }
     }
-    assert!(gone.is_empty(), "these files aren't there:\n{gone}");
+    assert!(gone.is_empty(), "these files do not exist:\n{gone}");
 }
 
-/// The files of the project below a folder.
+/// Collects the project's files under a directory.
 fn list(folder: &Path, files: &mut Vec<String>) {
     for entry in fs::read_dir(folder).unwrap() {
         let (path, name) = {
@@ -128,8 +130,8 @@ fn list(folder: &Path, files: &mut Vec<String>) {
     }
 }
 
-/// Whether the source has a test of this name that is run: a function under an attribute that makes
-/// it one, or one inside of `proptest!`, and none that leaves it out.
+/// Returns whether `source` has a function called `name` with a test attribute and no `ignore`.
+/// Functions inside `proptest!` also count.
 fn is_test(source: &str, name: &str) -> bool {
     let lines: Vec<_> = source.lines().map(str::trim).collect();
     let starts = |line: &str| {
@@ -149,8 +151,8 @@ fn is_test(source: &str, name: &str) -> bool {
     })
 }
 
-/// Lines: `# section`, `## row`, `test: file function`, `differs: …`, `left: …`, `//` for the
-/// writer alone; anything else is what the row says.
+/// Parses a rows file. A line is `# section`, `## row`, `test: file function`, `differs: …`, `left:
+/// …` or a `//` comment. Any other line is part of the row's description.
 fn parse(text: &str) -> Vec<Section> {
     let mut sections: Vec<Section> = Vec::new();
     for line in text.lines().map(str::trim) {
@@ -199,7 +201,7 @@ fn render(page: &Page, sections: &[Section]) -> String {
         let title = &section.title;
         write!(
             out,
-            "\n## {title}\n\n| {columns} | tests |\n|---|---|---|\n"
+            "\n## {title}\n\n| {columns} | Tests |\n|---|---|---|\n"
         )
         .unwrap();
         for row in &section.rows {

@@ -1,17 +1,17 @@
-//! Nodes that come back with other addresses: all at once, one after the other, and a lone one.
+//! Nodes that restart with new addresses: all at once, one at a time, and in a single-node cluster.
 
 use tenure_client::proto::SealStatus;
 use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, Traffic, until};
 
 use crate::{ensure, make, run, start, text, three, wish};
 
-/// Waits until the cluster lists every node where it is now.
+/// Waits until the membership lists every node's current addresses.
 async fn wait_listed(cluster: &ServerCluster) -> Outcome<()> {
     until("the membership has the new addresses", SOON, async || {
         let members = cluster.members().await?.members;
         for node in &cluster.nodes {
             let member = members.iter().find(|member| member.name == node.name);
-            let member = member.ok_or_else(|| format!("{} is no member", node.name))?;
+            let member = member.ok_or_else(|| format!("{} is not a member", node.name))?;
             let fits =
                 member.peer_address == node.peer.to_string() && member.api_address == node.url();
             ensure(fits, || format!("{member:?}"))?;
@@ -21,8 +21,8 @@ async fn wait_listed(cluster: &ServerCluster) -> Outcome<()> {
     .await
 }
 
-/// Three nodes get new addresses at once: there is no quorum that could commit them, and they find
-/// each other by `retry_join`. What was written is there, and new writes are taken.
+/// All three nodes get new addresses at once, so no quorum can commit the change. They find each
+/// other through `retry_join`, keep their data and accept new writes.
 #[test]
 fn all_nodes_move_at_once() {
     run("addresses::all_nodes_move_at_once", async |scenario| {
@@ -44,8 +44,7 @@ fn all_nodes_move_at_once() {
     });
 }
 
-/// One node after the other moves while clients write, whoever leads: each follows the cluster again,
-/// and serves.
+/// A standby and then the leader change addresses. Each rejoins the cluster and serves requests.
 #[test]
 fn one_node_moves_after_the_other() {
     run(
@@ -59,7 +58,7 @@ fn one_node_moves_after_the_other() {
                     true => cluster.wait_active().await?,
                     false => cluster.standby().await?,
                 };
-                // Traffic knows the old address alone: it isn't asked through the moved node.
+                // The load only knows the old address, so stop it before the move.
                 let notes = traffic.finish().await?;
                 cluster.move_away(moving)?;
                 cluster.restart(moving).await?;
@@ -74,7 +73,7 @@ fn one_node_moves_after_the_other() {
     );
 }
 
-/// A lone node with other addresses names them to clients and to nodes that join, as soon as it serves.
+/// A single node advertises its new addresses to clients and joining nodes as soon as it is ready.
 #[test]
 fn a_lone_node_moves() {
     run("addresses::a_lone_node_moves", async |scenario| {
@@ -84,7 +83,7 @@ fn a_lone_node_moves() {
         cluster.unseal(0).await?;
         let node = cluster.node(0)?;
         let status: SealStatus = node.status().await.map_err(text)?;
-        let ha = status.ha.ok_or("nothing is said of leadership")?;
+        let ha = status.ha.ok_or("the status has no HA information")?;
         let fits =
             ha.leader_address == node.url() && ha.leader_cluster_address == node.peer.to_string();
         ensure(fits, || format!("{ha:?}"))?;

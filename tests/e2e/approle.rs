@@ -1,4 +1,4 @@
-//! Machines that log in: what only a cluster shows of their secret ids, the recipe, and the command line.
+//! AppRole: secret ID use counts across a cluster, the guide, and the CLI.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn the_recipe_for_approle_works() {
     });
 }
 
-/// How many tokens there are.
+/// Returns the number of tokens.
 async fn tokens(cluster: &ServerCluster, node: usize) -> Outcome<usize> {
     let mut admin = Http::to(cluster, node, cluster.root().expose()).await?;
     let listed = admin.ask("LIST", "auth/token/accessors", "").await?;
@@ -29,7 +29,8 @@ async fn tokens(cluster: &ServerCluster, node: usize) -> Outcome<usize> {
     Ok(listed["data"]["keys"].as_array().map_or(0, Vec::len))
 }
 
-/// semantics: "secret ids". A use whose answer was lost has made its token, and counts.
+/// See "secret ids" in docs/semantics.md. A login whose response was lost still created a token, so
+/// it counts as a use.
 #[test]
 fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
     run("approle::uses_are_counted", async |scenario| {
@@ -53,7 +54,7 @@ fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
             let (mut http, proof) = (Http::to(&cluster, index % 3, "").await?, proof.clone());
             clients.spawn(async move {
                 let mut tokens = 0;
-                // Until its node is gone, or the secret id is used up.
+                // Log in until the node dies or the secret ID is used up.
                 while let Ok(answer) = http.ask("POST", "auth/approle/login", &proof).await {
                     match answer.status {
                         200 => tokens += 1,
@@ -64,7 +65,7 @@ fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
                 tokens
             });
         }
-        // In the midst of it.
+        // Kill the leader while logins are in progress.
         while tokens(&cluster, active).await? < before + USES / 4 {}
         cluster.node_mut(active)?.kill();
         let mut given = 0;
@@ -74,7 +75,7 @@ fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
         let next = cluster.wait_active().await?;
         let made = tokens(&cluster, next).await? - before;
         ensure(made == USES && given <= USES && given > USES / 2, || {
-            format!("{USES} uses made {made} tokens, of which {given} were answered")
+            format!("{USES} uses created {made} tokens, of which clients received {given}")
         })
     });
 }

@@ -1,5 +1,5 @@
-//! Auto-unseal: nodes that a provider opens come back by themselves; recovery shares guard what a
-//! quorum decides. One provider is a key file, the other a transit engine, which is played here.
+//! Auto-unseal with a static key file and with a fake transit engine. Nodes unseal themselves, and
+//! recovery shares authorize operations that need a quorum.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use tokio::net::TcpListener;
 use crate::http_client::Http;
 use crate::{ALL, ensure, http_stub, make, run, text, wish};
 
-/// Opening by a provider that was away is tried again within so long.
+/// A node retries an unavailable provider within this time.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// A cluster that a key file opens. The file's folder is `dir`.
+/// Returns options for a cluster with a static seal, whose key file is in `dir`.
 pub fn with_key_file(dir: &std::path::Path, nodes: usize) -> Outcome<ServerOptions> {
     let key = dir.join("unseal.key");
     std::fs::write(&key, [7; 32]).map_err(text)?;
@@ -39,7 +39,7 @@ fn init_request(recovery_shares: u32, recovery_threshold: u32) -> InitRequest {
     }
 }
 
-/// Initialises the first node, and waits until all have opened themselves.
+/// Initializes the first node and waits until all nodes have unsealed themselves.
 pub async fn found(cluster: &mut ServerCluster) -> Outcome<Keys> {
     let client = cluster.node(0)?.client();
     let before = client.seal_status().await.map_err(text)?;
@@ -58,7 +58,7 @@ pub async fn found(cluster: &mut ServerCluster) -> Outcome<Keys> {
     let made = client.init_with(init_request(3, 2)).await.map_err(text)?;
     ensure(
         made.shares.is_empty() && made.recovery_shares.len() == 3,
-        || "not three recovery shares alone".into(),
+        || "expected three recovery shares and no unseal shares".into(),
     )?;
     let keys = Keys {
         shares: made
@@ -77,9 +77,8 @@ pub async fn found(cluster: &mut ServerCluster) -> Outcome<Keys> {
     Ok(keys)
 }
 
-/// Three nodes find each other and open themselves; killed all at once, they come back; sealed by
-/// an operator, a node is open again soon. Recovery shares unseal nothing, make a root token and
-/// are made anew.
+/// Three nodes join and unseal themselves, also after all are killed or an operator seals one.
+/// Recovery shares cannot unseal, but they can generate a root token and can be rekeyed.
 #[test]
 fn a_cluster_with_a_key_file_opens_itself() {
     run(
@@ -95,7 +94,7 @@ fn a_cluster_with_a_key_file_opens_itself() {
                 status.r#type == "static" && (status.shares, status.threshold) == (3, 2),
                 || format!("{status:?}"),
             )?;
-            scenario.say("three nodes have opened themselves");
+            scenario.say("three nodes unsealed themselves");
             a_new_root_key(&cluster, &keys).await?;
 
             for node in &mut cluster.nodes {
@@ -108,11 +107,11 @@ fn a_cluster_with_a_key_file_opens_itself() {
                 node.accepts(&token).await?;
             }
             cluster.wait_complete().await?;
-            scenario.say("they came back");
+            scenario.say("all nodes unsealed after a restart");
 
             let active = cluster.wait_active().await?;
             cluster.root_at(active)?.seal().await.map_err(text)?;
-            // A share is no key here, and does nothing.
+            // Submitting a recovery share to `unseal` has no effect.
             let given = cluster.node(active)?.client().unseal(&keys.shares[0]).await;
             given.map_err(text)?;
             cluster
@@ -133,8 +132,8 @@ fn root_child(name: &str) -> tenure_client::proto::CreateTokenRequest {
     }
 }
 
-/// The recovery quorum replaces the root key, which the provider keeps: it has no shares. What comes
-/// after shows that the nodes open themselves by it.
+/// A quorum of recovery shares replaces the root key. The provider protects that key, so no shares
+/// are returned. The caller then checks that nodes auto-unseal with it.
 async fn a_new_root_key(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
     let (client, target) = (cluster.client()?, RekeyTarget::Root);
     for shares in [2, 5] {
@@ -159,7 +158,7 @@ async fn a_new_root_key(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
     ensure(made.is_some(), || "the root key wasn't replaced".into())
 }
 
-/// They are made anew and make a root token; unseal keys there are none.
+/// Rekeys the recovery shares, and checks that only the new ones can generate a root token.
 async fn recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
     let client = cluster.client()?;
     let plan = |target: RekeyTarget| StartRekeyRequest {
@@ -194,9 +193,8 @@ async fn recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
     ensure(complete, || "no root token".into())
 }
 
-/// The provider's key is changed: with the old one as the previous key the node opens, and from
-/// then on the new one alone is enough. Without the stanza, or with a strange key, a start is
-/// refused, or keeps trying, and says why.
+/// Rotates the provider's key. The node unseals with the old key set as `previous_key`, and
+/// afterwards needs only the new key. Without the stanza, it fails to start and logs why.
 #[test]
 fn the_key_of_the_provider_changes() {
     run(
@@ -227,7 +225,7 @@ fn the_key_of_the_provider_changes() {
             };
             restart(&mut cluster, &both).await?;
             cluster.node(0)?.accepts(&token).await?;
-            until("the root key is sealed by the new key", SOON, async || {
+            until("the root key is encrypted with the new key", SOON, async || {
                 let log = log_of(&mut cluster)?;
                 ensure(log.contains("sealed anew by its provider"), || {
                     "not yet".into()
@@ -236,17 +234,17 @@ fn the_key_of_the_provider_changes() {
             .await?;
             restart(&mut cluster, &format!("seal \"static\" {{\n{current}}}\n")).await?;
             cluster.node(0)?.accepts(&token).await?;
-            scenario.say("the new key alone opens it");
+            scenario.say("the new key is sufficient to unseal");
 
-            // The stanza is gone: the node says so and ends.
+            // Without the stanza, the node logs an error and exits.
             cluster.node_mut(0)?.kill();
             cluster.options.top = String::new();
             cluster.launch(0)?;
             let ended = cluster.node_mut(0)?.process()?.wait_exit(SOON)?;
-            ensure(!ended.success(), || "it went on without its stanza".into())?;
+            ensure(!ended.success(), || "the node started without its seal stanza".into())?;
             let log = log_of(&mut cluster)?;
             ensure(log.contains("has no seal stanza"), || {
-                format!("it didn't say what is missing: {log}")
+                format!("the log does not mention the missing stanza: {log}")
             })
         },
     );
@@ -257,7 +255,7 @@ pub fn log_of(cluster: &mut ServerCluster) -> Outcome<String> {
     std::fs::read_to_string(path).map_err(text)
 }
 
-/// A transit engine, played: it holds no key that anybody else would know.
+/// A fake transit engine that "encrypts" with XOR.
 struct FakeTransit {
     address: SocketAddr,
     away: Arc<AtomicBool>,
@@ -319,8 +317,8 @@ fn answer(head: &str, body: &str, renewals: &AtomicU64) -> Outcome<(&'static str
     })
 }
 
-/// A transit engine keeps the root key. It is away when the nodes start again: they serve health
-/// and seal status meanwhile, and open themselves once it is back. Nothing of it is in the logs.
+/// The transit engine is unavailable when the nodes restart. They serve health and seal status in
+/// the meantime, and unseal once it returns. No secret appears in their logs.
 #[test]
 fn a_transit_engine_that_is_away_at_the_start() {
     run(
@@ -367,22 +365,22 @@ fn a_transit_engine_that_is_away_at_the_start() {
                     && status["sealed"] == true,
                 || status.to_string(),
             )?;
-            // The shares are for the quorum, not for the seal.
+            // Recovery shares cannot unseal.
             let given = cluster.node(0)?.client().unseal(&keys.shares[0]).await;
             ensure(given.map_err(text)?.sealed, || {
-                "a recovery share opened it".into()
+                "a recovery share unsealed the node".into()
             })?;
             transit.away.store(false, Ordering::Relaxed);
             for node in &cluster.nodes {
-                until("the nodes open themselves", AGAIN, async || {
+                until("the nodes unseal themselves", AGAIN, async || {
                     let status = node.status().await.map_err(text)?;
                     ensure(!status.sealed, || "sealed".into())
                 })
                 .await?;
                 node.accepts(&kept).await?;
             }
-            scenario.say("it came back, and so did they");
-            // A new node is opened by the provider, too.
+            scenario.say("the nodes unsealed after the transit engine returned");
+            // The provider also unseals a new node.
             let fourth = cluster.add_node().await?;
             cluster.node(fourth)?.accepts(&kept).await?;
             let secrets = [

@@ -1,5 +1,5 @@
-//! One machine's date is a day off, a standby's or the active node's: nothing ends early, no
-//! life is shown or granted that isn't true, and the node says how far off it is.
+//! Clock skew on a standby or the active node. Nothing expires early, reported and granted TTLs
+//! stay correct, and the node reports its skew.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -10,13 +10,13 @@ use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, 
 use crate::{ALL, ensure, make, run, seconds, start, text, wish, write_service_policy};
 
 const DAY_MS: i64 = 86_400_000;
-/// Life of what must not end early: more than a test takes, far less than a day.
+/// A TTL that is longer than the test but far shorter than a day.
 const LIFE: i64 = 600;
-/// What a run may have used up of it.
+/// The most of that TTL that a test run may consume.
 const USED: i64 = 120;
 
-/// Planted bugs, each caught here: cluster time follows the latest of the voters' clocks (the
-/// token of ten minutes was over); it follows the node's own clock.
+/// Detects cluster time that follows the fastest voter's clock, which would expire the ten-minute
+/// token, or the node's own clock.
 #[test]
 fn one_clock_a_day_off() {
     run("clock::one_clock_a_day_off", async |scenario| {
@@ -35,7 +35,7 @@ fn one_clock_a_day_off() {
                 cluster.node(wrong)?.shift_clock(days * DAY_MS)?;
                 knows_its_skew(&cluster, wrong, days).await?;
                 if of_active {
-                    // It must not go on leading by its word.
+                    // A leader with a skewed clock must step down.
                     until("another node is active", SOON, async || {
                         let now = cluster.wait_active().await?;
                         ensure(now != wrong, || "it is active still".into())
@@ -57,9 +57,9 @@ fn one_clock_a_day_off() {
     });
 }
 
-/// The only clock there is was an hour ahead for a while, and is right again: lives are durations. The
-/// second time cluster time has followed it, since it was so from the start; and a restart in between
-/// counts.
+/// A single node's clock is an hour ahead and is then corrected. TTLs are durations, so they are
+/// unaffected, even if cluster time started from the wrong clock. Downtime during a restart counts
+/// towards them.
 #[test]
 fn a_clock_that_was_ahead_changes_no_life() {
     run(
@@ -106,8 +106,8 @@ fn a_clock_that_was_ahead_changes_no_life() {
     );
 }
 
-/// All nodes were off for an hour and come back sealed, and one of them leads before any is opened. It
-/// knows no more of the time than the others: what ended meanwhile is over from the first answer on.
+/// All nodes are down for an hour and restart sealed, and one becomes leader before any is
+/// unsealed. Tokens that expired during the outage are rejected from the first request on.
 #[test]
 fn what_ended_while_all_were_off_is_over_at_once() {
     run(
@@ -148,7 +148,7 @@ fn what_ended_while_all_were_off_is_over_at_once() {
     );
 }
 
-/// A token of 5 s, by a clock that nobody sets.
+/// Checks that a token with a TTL of 5 s lasts that long on the test's monotonic clock.
 async fn lives_as_long_as_it_should(cluster: &ServerCluster, when: &str) -> Outcome<()> {
     let request = CreateTokenRequest {
         ttl: seconds(5),
@@ -160,12 +160,12 @@ async fn lives_as_long_as_it_should(cluster: &ServerCluster, when: &str) -> Outc
     let client = cluster.node(0)?.client_of(&token);
     while client.lookup_self().await.is_ok() {
         ensure(made.elapsed() < Duration::from_secs(8), || {
-            format!("{when}: a token of 5 s lives for {:?}", made.elapsed())
+            format!("{when}: a 5 s token is still valid after {:?}", made.elapsed())
         })?;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     ensure(begun.elapsed() > Duration::from_millis(4_500), || {
-        format!("{when}: a token of 5 s lived for {:?}", begun.elapsed())
+        format!("{when}: a 5 s token expired after {:?}", begun.elapsed())
     })
 }
 
@@ -187,11 +187,11 @@ async fn grant(cluster: &ServerCluster, through: usize, ttl: i64) -> Outcome<Str
     Ok(granted.map_err(text)?.lease_id)
 }
 
-/// The node's own status tells that its clock is so far off.
+/// Waits until the node reports that its clock is off by `days`.
 async fn knows_its_skew(cluster: &ServerCluster, index: usize, days: i64) -> Outcome<()> {
     let node = cluster.node(index)?;
     let root = cluster.root_at(index)?;
-    let what = format!("{} is {days} days off by its own word", node.name);
+    let what = format!("{} reports a skew of {days} days", node.name);
     until(&what, SOON, async || {
         let members = root.cluster_status().await.map_err(text)?.members;
         let own = members.iter().find(|member| member.name == node.name);
@@ -208,8 +208,8 @@ fn true_seconds() -> i64 {
     now.map_or(0, |now| now.as_secs().cast_signed())
 }
 
-/// On every node: what was made before lives on with the life that is left, and what is made
-/// now gets its life from true time.
+/// Checks on every node that existing tokens and leases keep their remaining TTL, and that new
+/// tokens expire relative to real time.
 async fn nothing_moved(cluster: &ServerCluster, token: &Secret, lease: &str) -> Outcome<()> {
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
@@ -227,7 +227,7 @@ async fn nothing_moved(cluster: &ServerCluster, token: &Secret, lease: &str) -> 
         let expected = true_seconds() + LIFE;
         let sane = ends.is_some_and(|ends| (ends - expected).abs() <= 10);
         ensure(sane, || {
-            format!("node {index}: a new token ends at {ends:?}, not {expected}")
+            format!("node {index}: a new token expires at {ends:?}, expected {expected}")
         })?;
         let status = root.cluster_status().await.map_err(at)?;
         let time = status.cluster_time.map(|time| time.seconds);
@@ -237,17 +237,17 @@ async fn nothing_moved(cluster: &ServerCluster, token: &Secret, lease: &str) -> 
     Ok(())
 }
 
-/// A short lease ends on every node, though one node's clock has not got there.
+/// Checks that a short lease expires on every node, even one whose clock is behind.
 async fn what_is_due_ends(cluster: &ServerCluster, through: usize) -> Outcome<()> {
     let short = grant(cluster, through, 1).await?;
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         let bound = Duration::from_secs(5);
-        until("a lease of a second ends", bound, async || {
+        until("a one-second lease expires", bound, async || {
             match root.lookup_lease(&short).await {
                 Err(error) if error.reason() == Some("LEASE_NOT_FOUND") => Ok(()),
                 Err(error) => Err(error.to_string()),
-                Ok(lease) => Err(format!("node {index} shows it: {:?} left", lease.ttl)),
+                Ok(lease) => Err(format!("node {index} still returns it, with TTL {:?}", lease.ttl)),
             }
         })
         .await?;

@@ -1,5 +1,6 @@
-//! Every option and argument of every command at its worst, found by the definition of the command
-//! line, so that what is added later is swept too: the program says no and ends, the server goes on.
+//! Passes extreme values to every option and argument of every command. The cases come from the
+//! clap definition, so new commands are covered automatically. The CLI must exit cleanly, and the
+//! server must be unaffected.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -17,26 +18,26 @@ use tokio::io::AsyncWriteExt;
 
 use crate::{ensure, run, text};
 
-/// What seals, ends or leaves the server when it is carried out, and the server itself.
+/// Commands that would start, seal or step down a server.
 const NOT_SWEPT: [&str; 3] = ["server", "operator seal", "operator step-down"];
-/// What goes on until it is interrupted.
+/// The command that runs until it is interrupted.
 const ENDLESS: [&str; 2] = ["lease", "watch"];
-/// The exit code of what was.
+/// The exit code after an interrupt.
 const INTERRUPTED: usize = 130;
-/// Revokes the token that the sweep calls with.
+/// The argument that would revoke the test's own token.
 const OWN_END: &str = "revoke_self";
-/// A command is over within this, whatever it is given.
+/// Every command must exit within this time, for any input.
 const COMMAND_BOUND: Duration = Duration::from_secs(20);
-/// Commands under way at once.
+/// Number of concurrent commands.
 const WORKERS: usize = 4;
-/// The token of the sweep: it must not stand in what any of them complains of.
+/// The test's token, which must not appear in any error output.
 const ROOT: &str = "sweep-root-0123456789abcdef";
-/// A secret that is given where none belongs.
+/// A secret that is passed where no secret is expected.
 const MISPLACED: &str = "hvs.misplacedmisplacedmisplaced";
-/// A path under a mount of the development server.
+/// A valid path on the dev server.
 const PLAUSIBLE: &str = "secret/sweep";
 
-/// One command line: its words after `tenure`, and what it reads.
+/// One invocation: its arguments after `tenure`, and its standard input.
 #[derive(Clone)]
 struct Case {
     words: Vec<OsString>,
@@ -87,7 +88,7 @@ fn every_argument_of_every_command() {
         .await?;
         let codes = codes.each_ref().map(|code| code.load(Ordering::Relaxed));
         scenario.say(format!("exit codes 0, 1 and 2: {codes:?}"));
-        // Not all of it ends at the command line's own look at its words.
+        // Enough cases must get past the CLI's own argument parsing.
         ensure(codes[0] + codes[2] > 1_000, || {
             "hardly any reached the server".into()
         })?;
@@ -97,7 +98,7 @@ fn every_argument_of_every_command() {
             format!("{} faults:\n{}", faults.len(), shown.join("\n"))
         })?;
 
-        ensure(server.exited().is_none(), || "the server ended".into())?;
+        ensure(server.exited().is_none(), || "the server exited".into())?;
         shell.good(&["status"], "").await?;
         let after = shown(&shell, &kept).await?;
         ensure(before == after, || format!("{before:?}\nbecame\n{after:?}"))?;
@@ -106,7 +107,7 @@ fn every_argument_of_every_command() {
     });
 }
 
-/// A home folder and a server.
+/// A home directory and a server address.
 #[derive(Clone)]
 struct Shell {
     home: PathBuf,
@@ -116,7 +117,7 @@ struct Shell {
 impl Shell {
     async fn run(&self, words: &[OsString], input: &[u8], folder: &Path) -> Outcome<Output> {
         let program = tenure_binary()?;
-        // What goes on until it is interrupted is, after a while.
+        // Interrupt an endless command after two seconds.
         let mut command = match words.starts_with(&ENDLESS.map(OsString::from)) {
             true => {
                 let mut command = tokio::process::Command::from(tenure_tests::command("timeout"));
@@ -140,18 +141,18 @@ impl Shell {
         let stdin = child.stdin.take();
         let fed = async {
             if let Some(mut stdin) = stdin {
-                // A command that reads nothing may be gone already.
+                // A command that does not read its input may already have exited.
                 let _ = stdin.write_all(input).await;
             }
         };
         let ended = async { tokio::join!(fed, child.wait_with_output()).1 };
         let ended = tokio::time::timeout(COMMAND_BOUND, ended).await;
         ended
-            .map_err(|_| format!("not over after {COMMAND_BOUND:?}"))?
+            .map_err(|_| format!("still running after {COMMAND_BOUND:?}"))?
             .map_err(text)
     }
 
-    /// Runs it, expects success, and gives what it printed.
+    /// Runs a command that must succeed, and returns its output.
     async fn good(&self, words: &[&str], input: &str) -> Outcome<String> {
         let list: Vec<OsString> = words.iter().map(OsString::from).collect();
         let output = self.run(&list, input.as_bytes(), &self.home).await?;
@@ -162,10 +163,10 @@ impl Shell {
     }
 }
 
-/// Makes what must be as it was after the sweep, and gives the commands that show it.
+/// Creates data that the test must leave unchanged, and returns the commands that read it.
 async fn kept(shell: &Shell, folder: &Path) -> Outcome<Vec<Vec<String>>> {
     let policy = folder.join("kept.hcl");
-    let policy = policy.to_str().ok_or("the folder's name")?.to_owned();
+    let policy = policy.to_str().ok_or("the directory name is not UTF-8")?.to_owned();
     std::fs::write(&policy, "path \"kept\" { capabilities = [\"read\"] }\n").map_err(text)?;
     shell
         .good(&["policy", "write", "kept", &policy], "")
@@ -196,8 +197,8 @@ async fn shown(shell: &Shell, commands: &[Vec<String>]) -> Outcome<Vec<String>> 
     Ok(all)
 }
 
-/// Done, or refused by an exit code that says whose fault it is, with a word about it that holds
-/// no secret; and no panic. Gives the exit code.
+/// Checks that a command succeeds, or fails with exit code 1 or 2 and a message. It must not panic
+/// or print a secret. Returns the exit code.
 async fn is_clear(shell: &Shell, case: &Case) -> Outcome<usize> {
     let line: String = format!("{:?}", case.words).chars().take(300).collect();
     let output = shell.run(&case.words, &case.input, &case.folder).await;
@@ -207,7 +208,7 @@ async fn is_clear(shell: &Shell, case: &Case) -> Outcome<usize> {
     let said = || format!("{line}: {:?}: {start}", output.status);
     let code = output.status.code();
     let code = code.and_then(|code| usize::try_from(code).ok());
-    // Interrupted, as it had nothing to complain of.
+    // A command that ran until it was interrupted counts as a success.
     let code = code.map(|code| if code == INTERRUPTED { 0 } else { code });
     let code = code.filter(|code| *code <= 2).ok_or_else(said)?;
     ensure(code == 0 || !complaint.trim().is_empty(), said)?;
@@ -218,7 +219,7 @@ async fn is_clear(shell: &Shell, case: &Case) -> Outcome<usize> {
     Ok(code)
 }
 
-/// All that is run: each command with one bad word, the others plausible.
+/// Returns all cases. Each has one extreme value, and plausible values for the other arguments.
 fn cases(folder: &Path) -> Outcome<Vec<Case>> {
     let files = folder.join("files");
     std::fs::create_dir_all(&files).map_err(text)?;
@@ -235,12 +236,12 @@ fn cases(folder: &Path) -> Outcome<Vec<Case>> {
         if NOT_SWEPT.contains(&name.as_str()) {
             continue;
         }
-        // What it writes into its folder is read by no other.
+        // Give each command its own directory, so that no other command reads its output files.
         let own = folder.join("at").join(name.replace(' ', "-"));
         std::fs::create_dir_all(&own).map_err(text)?;
         for arg in command.get_arguments() {
             let id = arg.get_id().as_str();
-            // What all commands share is swept once.
+            // Test each global option only once.
             let once = arg.get_help_heading().is_some() && !shared.insert(id.to_owned());
             if once || matches!(id, "help" | "version" | OWN_END) {
                 continue;
@@ -258,7 +259,7 @@ fn cases(folder: &Path) -> Outcome<Vec<Case>> {
     Ok(cases)
 }
 
-/// The commands that have no commands of their own, with all their names.
+/// Collects the leaf commands with their full names.
 fn collect(command: &clap::Command, above: &str, leaves: &mut Vec<(String, clap::Command)>) {
     let inner = command.get_subcommands();
     for inner in inner.filter(|inner| inner.get_name() != "help") {
@@ -270,7 +271,8 @@ fn collect(command: &clap::Command, above: &str, leaves: &mut Vec<(String, clap:
     }
 }
 
-/// A command with this argument as it is given and the others plausible; options come first.
+/// Builds a command line with `value` for the argument under test and plausible values for the
+/// rest. Options come first.
 fn line(
     name: &str,
     command: &clap::Command,
@@ -290,7 +292,7 @@ fn line(
             true => value.map(OsStr::to_owned),
             false => Some(plausible(arg, files)),
         };
-        // A limit for everything would be in the way of all other commands.
+        // A quota without a path would apply to all other commands.
         let bounds = name.starts_with("quota") && arg.get_id() == "path";
         match arg.get_long() {
             None => positionals.extend(value),
@@ -306,7 +308,7 @@ fn line(
         }
     }
     if !positionals.is_empty() {
-        // What begins with a dash is a word, too.
+        // After `--`, values that start with a dash are positional too.
         words.push("--".into());
         words.extend(positionals);
     }
@@ -320,14 +322,14 @@ fn plausible(arg: &Arg, files: &Path) -> OsString {
         (Some(hint), _) if hint.contains("@FILE") => format!("@{}/secret", files.display()).into(),
         (Some(hint), _) if hint.contains("FILE") => "there-is-none".into(),
         (Some("TYPE"), _) => "kv".into(),
-        // So that no quota refuses the rest of the sweep.
+        // High enough that the quota does not reject later cases.
         (_, "rate" | "max_leases") => "1000000000".into(),
         (Some("NUMBERS" | "NUMBER" | "COUNT"), _) => "1".into(),
         _ => PLAUSIBLE.into(),
     }
 }
 
-/// Values for an argument, each with what there is to read; none for a flag.
+/// Returns extreme values for an argument, each with its standard input. A flag has no value.
 fn worst_of(arg: &Arg, files: &Path) -> Vec<(Option<OsString>, Arc<[u8]>)> {
     let nothing: Arc<[u8]> = Arc::from([]);
     if matches!(arg.get_action(), ArgAction::SetTrue) {
@@ -344,7 +346,7 @@ fn worst_of(arg: &Arg, files: &Path) -> Vec<(Option<OsString>, Arc<[u8]>)> {
         u64::MAX.to_string(),
         format!("{}0", u64::MAX),
         format!("{}h", i64::MAX),
-        // As long as one word of a command line can be, nearly.
+        // Close to the kernel's limit for one argument.
         "x".repeat(120_000),
         "\u{1b}[2J".into(),
         "\u{202e}é".into(),

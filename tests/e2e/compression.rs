@@ -1,5 +1,5 @@
-//! gzip over gRPC: lists come compressed to who asks for it, answers with secrets don't, and what a
-//! compressed message holds is bounded.
+//! gzip over gRPC. Lists are compressed on request, responses with secrets are not, and the
+//! decompressed size of a request is limited.
 
 use tenure_client::proto::{
     ListPoliciesRequest, ReadPolicyRequest, WritePolicyRequest,
@@ -43,7 +43,7 @@ fn gzip_is_taken_and_sent_within_bounds() {
             .await
             .map_err(text)?;
         ensure(read.get_ref().policy == rule.repeat(100), || {
-            "another policy is read".into()
+            "the policy read back differs".into()
         })?;
         let list = ListPoliciesRequest::default();
         let list = client
@@ -56,7 +56,7 @@ fn gzip_is_taken_and_sent_within_bounds() {
         })?;
         let encoding = list.metadata().get("grpc-encoding");
         ensure(encoding.is_some_and(|encoding| encoding == "gzip"), || {
-            format!("a list comes as {encoding:?}")
+            format!("the list's encoding is {encoding:?}")
         })?;
 
         // 64 KiB on the wire, 64 MiB in memory.
@@ -65,7 +65,7 @@ fn gzip_is_taken_and_sent_within_bounds() {
             policy: " ".repeat(64 << 20),
         };
         let refused = client.write_policy(with(&bearer, bomb)?).await;
-        let status = refused.err().ok_or("a bomb was taken")?;
+        let status = refused.err().ok_or("a decompression bomb was accepted")?;
         ensure(status.code() == Code::ResourceExhausted, || {
             format!("{status:?}")
         })?;

@@ -1,5 +1,5 @@
-//! Strangers and single tenants who take what they can, against real processes: others are served, and
-//! the cluster still fails over.
+//! Resource exhaustion by unauthenticated clients and by single tenants. Other clients are still
+//! served, and the cluster still fails over.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,14 +18,15 @@ use crate::ready::shown;
 use crate::streams::granted;
 use crate::{ensure, make, others, raw, run, start, text, three, wish};
 
-/// The beginning of HTTP/2, and no request.
+/// The HTTP/2 connection preface, with no request.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-/// Silent connections that a stranger keeps open at each peer port.
+/// Number of idle connections held open to each peer port.
 const SILENT_PEERS: usize = 300;
-/// The first write after the active node was killed, with room for a busy machine.
+/// The time limit for the first write after the active node is killed. It allows for a busy
+/// machine.
 const FAILOVER: Duration = Duration::from_secs(5);
 
-/// The connections of these tests need more files than a shell allows by default.
+/// Raises the open file limit, because these tests need more connections than the default allows.
 pub fn allow_files() -> Outcome<()> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
@@ -36,7 +37,7 @@ pub fn allow_files() -> Outcome<()> {
     setrlimit(Resource::Nofile, all).map_err(text)
 }
 
-/// Keeps so many connections open that say nothing, whatever the server does about them.
+/// Holds `count` idle connections open, and reconnects whenever the server closes one.
 fn keep_silent(crowd: &mut JoinSet<()>, address: SocketAddr, count: usize) {
     for _ in 0..count {
         crowd.spawn(async move {
@@ -61,7 +62,7 @@ fn silent_strangers_at_the_peer_ports_do_not_prevent_a_failover() {
         for node in &cluster.nodes {
             keep_silent(&mut crowd, node.peer, SILENT_PEERS);
         }
-        // Long enough for the first of them to be closed and to come again.
+        // Long enough for the first connections to be closed and reopened.
         tokio::time::sleep(Duration::from_secs(4)).await;
         let rest = cluster.client_of(&others(active))?;
         rest.create_token(wish("before")).await.map_err(text)?;
@@ -77,7 +78,7 @@ fn silent_strangers_at_the_peer_ports_do_not_prevent_a_failover() {
     });
 }
 
-/// One node whose client port speaks plain text.
+/// Returns options for a single node without TLS.
 fn one() -> Outcome<ServerOptions> {
     Ok(ServerOptions {
         tls: false,
@@ -85,7 +86,7 @@ fn one() -> Outcome<ServerOptions> {
     })
 }
 
-/// The store needs files, too.
+/// Connections must not use up the file descriptors that storage needs.
 #[test]
 fn connections_leave_files_to_the_store() {
     let name = "crowds::connections_leave_files_to_the_store";
@@ -103,7 +104,7 @@ fn connections_leave_files_to_the_store() {
     });
 }
 
-/// Opens so many connections that say nothing; who comes after them is served.
+/// Opens `crowd` idle connections, and checks that new clients are still served.
 async fn newcomers_get_in(cluster: &ServerCluster, crowd: usize) -> Outcome<()> {
     let (api, root) = (cluster.node(0)?.api, cluster.root().expose().to_owned());
     let mut silent = Vec::new();
@@ -121,8 +122,8 @@ async fn newcomers_get_in(cluster: &ServerCluster, crowd: usize) -> Outcome<()> 
     Ok(())
 }
 
-/// A client's first call on a connection is a write, and waits for an active node. The listener is full of
-/// clients who say nothing: a newcomer takes the place of one of them.
+/// A connection's first call is a write that waits for an active node. When the listener is full, a
+/// new client must evict an idle connection instead of that one.
 #[test]
 fn a_first_call_is_not_cut_for_a_newcomer() {
     let name = "crowds::a_first_call_is_not_cut_for_a_newcomer";
@@ -133,7 +134,7 @@ fn a_first_call_is_not_cut_for_a_newcomer() {
         };
         let mut cluster = start(scenario, options).await?;
         let left = cluster.standby().await?;
-        // More than there are places: who had one before has none.
+        // Exceed the connection limit, so that all earlier connections are evicted.
         let mut idle = Vec::new();
         for _ in 0..20 {
             let mut client = Http::to(&cluster, left, cluster.root().expose()).await?;
@@ -158,14 +159,14 @@ fn a_first_call_is_not_cut_for_a_newcomer() {
         let status = newcomer.ask("GET", "sys/seal-status", "").await?;
         status.must_be(200)?;
         let refused = write.await.map_err(text)?;
-        let refused = refused.err().ok_or("a write without a quorum")?;
+        let refused = refused.err().ok_or("a write succeeded without a quorum")?;
         ensure(refused.reason() == Some("NO_ACTIVE_NODE"), || {
-            format!("it was cut: {refused}")
+            format!("the write was interrupted: {refused}")
         })
     });
 }
 
-/// A keep-alive stream of a token that never says anything.
+/// Opens a keep-alive stream that never sends a message.
 async fn silent_stream(
     channel: &tonic::transport::Channel,
     token: &str,
@@ -192,7 +193,8 @@ fn sixteen_tokens_can_not_take_all_streams() {
                 silent.push(silent_stream(&channel, token.expose()).await?);
             }
         }
-        // Somebody else, and the operator: a stream that renews, and a watch.
+        // Another tenant and the operator can still open a keep-alive stream, and the operator a
+        // watch.
         let (token, _) = make(&root, wish("other")).await?;
         let other = cluster.node(0)?.client_of(&token);
         for client in [&other, &root] {
@@ -213,8 +215,8 @@ fn sixteen_tokens_can_not_take_all_streams() {
     });
 }
 
-/// A token that is bound to a network is judged by the address that a named balancer tells, on the active
-/// node too when a standby passes the call on.
+/// A CIDR-bound token is checked against the address that a trusted load balancer reports, even
+/// when a standby forwards the call.
 #[test]
 fn the_address_that_a_balancer_tells_goes_with_the_call() {
     let name = "crowds::the_address_that_a_balancer_tells_goes_with_the_call";
@@ -237,7 +239,7 @@ fn the_address_that_a_balancer_tells_goes_with_the_call() {
                 ("", 403),
             ] {
                 let headers = format!("x-vault-token: {}\r\n{told}", token.expose());
-                // A write, so that a standby passes it on.
+                // Use a write, so that a standby forwards it.
                 let path = "/v1/auth/token/renew-self";
                 let answer = client.send("POST", path, &headers, "{}").await?;
                 answer.must_be(status)?;

@@ -1,4 +1,4 @@
-//! Why something was denied: the answer, the log, and `explain`.
+//! How a denial is explained: in the response, in the log, and by `explain`.
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{CapabilitiesOf, Client};
@@ -23,8 +23,8 @@ async fn holder(cluster: &ServerCluster, policy: &str, text_of: &str) -> Outcome
     Ok((cluster.node(1)?.client_of(&token), accessor))
 }
 
-/// The caller learns the path and the capability, and the rule if it may read the policy; the log of
-/// the node that decided has all of it.
+/// The error names the path and the missing capability, and also the deciding rule if the caller
+/// may read the policy. The deciding node logs all of these.
 #[test]
 fn a_denial_says_what_is_missing_and_the_log_why() {
     run("denials::answer_and_log", async |scenario| {
@@ -55,13 +55,13 @@ fn a_denial_says_what_is_missing_and_the_log_why() {
                     .iter()
                     .all(|part| line.contains(part))
             };
-            ensure(lines.any(is_it), || "no line tells it all".into())
+            ensure(lines.any(is_it), || "no log line has all the details".into())
         })
         .await
     });
 }
 
-/// Over HTTP the words that clients look for come first.
+/// Over HTTP, the first error is the phrase that Vault's clients match.
 #[test]
 fn a_denial_over_http_begins_with_the_known_words() {
     run("denials::http", async |scenario| {
@@ -107,7 +107,7 @@ fn capabilities_are_explained_through_every_node() {
             )?;
         }
         let own = blind.explain_capabilities(CapabilitiesOf::Caller, &paths);
-        let refused = own.await.err().ok_or("explained to who may not know")?;
+        let refused = own.await.err().ok_or("an unauthorized caller received an explanation")?;
         ensure(refused.reason() == Some("PERMISSION_DENIED"), || {
             refused.to_string()
         })?;

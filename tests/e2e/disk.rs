@@ -1,16 +1,16 @@
-//! A node's disk takes nothing any more while it runs.
+//! A node's disk stops accepting writes while the node runs.
 
 use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, Traffic, until};
 
 use crate::{ALL, ensure, run, start, text};
 
-/// Starts the program with SIGXFSZ ignored, so that writing beyond a limit is an error.
+/// Starts the server with SIGXFSZ ignored, so that exceeding the file size limit is a write error.
 const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
 
-/// The active node's disk fails, then a standby's: the node ends by itself and says so, the
-/// others go on, nothing that was acknowledged is lost, and with a disk it comes back.
+/// The active node's disk fails, then a standby's. Each time the node exits with an error, the
+/// others keep serving, and no acknowledged write is lost. The node rejoins once its disk works.
 ///
-/// Planted bug: the server doesn't notice that raft has stopped. Caught: the process lived on.
+/// Fails if the server keeps running after Raft has stopped.
 #[test]
 fn a_node_whose_disk_fails_ends() {
     run("disk::a_node_whose_disk_fails_ends", async |scenario| {
@@ -33,7 +33,7 @@ fn a_node_whose_disk_fails_ends() {
             cluster.unseal(victim).await?;
             cluster.wait_complete().await?;
             scenario.say(format!(
-                "node {victim} ended and came back (active: {active})"
+                "node {victim} exited and rejoined (active: {active})"
             ));
         }
         traffic.finish().await?.verify(&cluster, &ALL).await
@@ -42,12 +42,12 @@ fn a_node_whose_disk_fails_ends() {
 
 async fn ends_by_itself(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
     let node = cluster.node_mut(index)?;
-    let end = until("the process ends", SOON, async || {
+    let end = until("the process exits", SOON, async || {
         let ended = node.process()?.exited();
-        ended.ok_or_else(|| "it runs without a disk".to_owned())
+        ended.ok_or_else(|| "still running without a working disk".to_owned())
     })
     .await?;
-    // By its own word, or by an abort: here not even its log can be written, and a library that
-    // can't report an error may do that. Either way a supervisor sees that it failed.
-    ensure(!end.success(), || format!("it ended with {end}"))
+    // The node may exit or abort. It cannot even write its log here, and a library that cannot
+    // report an error may abort. Either way, a supervisor sees a failure.
+    ensure(!end.success(), || format!("exited with {end}"))
 }

@@ -1,4 +1,5 @@
-//! What ends is cleared away, whatever its size, and what one tenant does is no burden for the others.
+//! Expired and revoked records are cleaned up regardless of their size, and one tenant's load does
+//! not affect the others.
 
 use std::time::Duration;
 
@@ -11,18 +12,18 @@ use tenure_tests::server_cluster::{
 use crate::ready::shown;
 use crate::{ensure, make, run, seconds, start, text, wish};
 
-/// More than one step of the clean-up takes.
+/// More tokens than one cleanup step handles.
 const TOKENS: usize = 280;
-/// As many as a token's end takes with it at once.
+/// The most leases that are removed in the same step as their token.
 const LEASES: usize = 4;
-/// Long enough to make all of them on a slow machine.
+/// A TTL long enough to create all tokens on a slow machine.
 const LIFE: i64 = 25;
-/// Small secrets.
+/// Number of small secrets to write.
 const SMALL: u64 = 50;
-/// Calls under way at once.
+/// Number of concurrent calls.
 const WORKERS: usize = 24;
 
-/// As long a path as there is, of as many segments as may be: each is a hash in every key.
+/// Returns a path of maximum length and depth. Each segment adds a hash to every key.
 fn long_path() -> String {
     let segments: Vec<_> = (10..26)
         .map(|n| format!("s{n}{}", "x".repeat(28)))
@@ -35,7 +36,8 @@ async fn counted(root: &Client) -> Outcome<u64> {
     Ok(quota.count)
 }
 
-/// Tokens whose batch children hold leases, so that the end of each has many long keys.
+/// Creates tokens whose batch children hold leases, so that removing each token touches many long
+/// keys.
 async fn fill(cluster: &ServerCluster, life: i64) -> Outcome<()> {
     let (path, root) = (long_path(), cluster.root_at(0)?);
     in_parallel((0..TOKENS).collect(), WORKERS, |number| {
@@ -67,8 +69,8 @@ async fn fill(cluster: &ServerCluster, life: i64) -> Outcome<()> {
     .await
 }
 
-/// Hundreds of tokens end together, by their path and by their time, each with all that a token takes
-/// with it: no single transaction holds them.
+/// Hundreds of tokens are revoked by path, and then hundreds expire together. Their cleanup does
+/// not fit in one transaction.
 #[test]
 fn clean_up_that_is_too_large_is_done_in_parts() {
     run(
@@ -84,17 +86,17 @@ fn clean_up_that_is_too_large_is_done_in_parts() {
                 .await
                 .map_err(text)?;
             nothing_left(&root).await?;
-            scenario.say("by their path");
+            scenario.say("revoked tokens were cleaned up");
 
             fill(&cluster, LIFE).await?;
-            // All of them end while no node runs, so that all are due at once.
+            // Let them expire while the node is down, so that all are due at once.
             cluster.node_mut(0)?.kill();
             tokio::time::sleep(Duration::from_secs(LIFE.unsigned_abs() + 1)).await;
             cluster.restart(0).await?;
             cluster.unseal(0).await?;
             cluster.wait_active().await?;
             nothing_left(&cluster.client()?).await?;
-            scenario.say("by their time");
+            scenario.say("expired tokens were cleaned up");
             Ok(())
         },
     );
@@ -102,7 +104,7 @@ fn clean_up_that_is_too_large_is_done_in_parts() {
 
 async fn nothing_left(root: &Client) -> Outcome<()> {
     until(
-        "all that ended is cleared away",
+        "all tokens and leases are cleaned up",
         SOON,
         async || match counted(root).await? {
             0 => Ok(()),
@@ -112,8 +114,8 @@ async fn nothing_left(root: &Client) -> Outcome<()> {
     .await
 }
 
-/// One team revokes thousands of paths, and others can revoke theirs all the same. The root token of
-/// init outlives the revocation of all tokens; one that it made doesn't.
+/// One team's many path revocations do not prevent those of others. The initial root token survives
+/// the revocation of all tokens, but a root token that it created does not.
 #[test]
 fn nobody_uses_up_the_revocations_by_path() {
     run(
@@ -142,7 +144,7 @@ fn nobody_uses_up_the_revocations_by_path() {
             root.revoke_force("auth/token").await.map_err(text)?;
             match cluster.node(0)?.client_of(&second).lookup_self().await {
                 Err(error) if refused_token(&error) => {}
-                other => return Err(format!("a root token that was made by another: {other:?}")),
+                other => return Err(format!("a child root token was not revoked: {other:?}")),
             }
             root.lookup_self().await.map(drop).map_err(text)
         },
@@ -156,7 +158,7 @@ fn root_wish() -> CreateTokenRequest {
     }
 }
 
-/// Writes to the log what is written, not what is there already.
+/// A write replicates only the new secret, not the whole cubbyhole.
 #[test]
 fn a_small_write_to_a_full_cubbyhole_is_small() {
     run(
@@ -175,7 +177,7 @@ fn a_small_write_to_a_full_cubbyhole_is_small() {
             };
             put("large", 1_000_000).await?;
             let proposed = async || {
-                // The gauges follow.
+                // The metrics update asynchronously.
                 tokio::time::sleep(Duration::from_millis(200)).await;
                 shown(cluster.node(0)?, "tenure_raft_proposed_bytes_total").await
             };
@@ -184,16 +186,16 @@ fn a_small_write_to_a_full_cubbyhole_is_small() {
                 put(&format!("small/{number}"), 12).await?;
             }
             let bytes = proposed().await? - before;
-            scenario.say(format!("{bytes} bytes for 50 writes of 20"));
+            scenario.say(format!("{bytes} bytes proposed for 50 writes of 20 bytes"));
             ensure((1..50_000).contains(&bytes), || format!("{bytes} bytes"))?;
             let read = owner.read("cubbyhole/large", b"").await.map_err(text)?;
-            ensure(read.data.len() > 1_000_000, || "it is cut".into())?;
+            ensure(read.data.len() > 1_000_000, || "the large secret was truncated".into())?;
             ends_with_its_token(&cluster, &token).await
         },
     );
 }
 
-/// A token's end takes its secrets with it, behind the answer.
+/// Checks that revoking a token deletes its cubbyhole in the background.
 async fn ends_with_its_token(cluster: &ServerCluster, token: &Secret) -> Outcome<()> {
     let node = cluster.node(0)?;
     let operations = async || shown(node, "tenure_raft_proposed_operations_total").await;

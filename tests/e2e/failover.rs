@@ -1,5 +1,5 @@
-//! The active node is killed, paused, told to end, told to step down; the others die in turn.
-//! Nothing that a client was promised is lost, and nothing that was revoked comes back.
+//! Failover when the active node is killed, paused, terminated or steps down, and when standbys
+//! die. No acknowledged write is lost, and no revoked token becomes valid again.
 
 use std::time::{Duration, Instant};
 
@@ -12,13 +12,12 @@ use tokio::task::JoinSet;
 
 use crate::{ALL, ensure, make, others, run, text, three, wish};
 
-/// More than the longest election timeout (0.5 s), by far.
+/// Far longer than the maximum election timeout of 0.5 s.
 const PAUSED: Duration = Duration::from_secs(2);
 
-/// kill -9 of the active node, and then of each other node, under load.
+/// Kills the active node, and then each other node, under load.
 ///
-/// Planted bug: reads of the local state without ReadIndex. Caught: standbys showed tokens
-/// whose revocation was acknowledged.
+/// Fails if standbys read local state without ReadIndex, and so return revoked tokens.
 #[test]
 fn any_node_killed_under_load() {
     run("failover::any_node_killed_under_load", async |scenario| {
@@ -61,7 +60,7 @@ fn any_node_killed_under_load() {
     });
 }
 
-/// All processes die at once: after restart and unsealing everything is there.
+/// All nodes are killed at once. After restarting and unsealing, no acknowledged write is lost.
 #[test]
 fn all_nodes_killed_at_once() {
     run("failover::all_nodes_killed_at_once", async |scenario| {
@@ -90,11 +89,10 @@ fn all_nodes_killed_at_once() {
     });
 }
 
-/// The active node sleeps through an election, and wakes with requests in its queue: it
-/// must not answer them as if it were still active.
+/// The active node is paused through an election, and resumes with queued requests. It must not
+/// serve them as if it were still active.
 ///
-/// Planted bug: reads of the local state without the leader's lease. Caught: the resumed
-/// leader showed a token that had been revoked while it slept.
+/// Fails if the leader reads local state without checking its leader lease.
 #[test]
 fn a_paused_leader_serves_nothing_old() {
     run(
@@ -116,14 +114,14 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     let sleeper = cluster.wait_active().await?;
     let (gone, _) = make(&cluster.client()?, wish("gone")).await?;
     let (kept, _) = make(&cluster.client()?, wish("kept")).await?;
-    // Connections that are open before the pause: what is sent on them waits in the node.
+    // Open connections before the pause, so that requests sent on them queue up at the node.
     let root = cluster.root_at(sleeper)?.with_deadline(SOON);
     let own = cluster.node(sleeper)?.client_of(&gone).with_deadline(SOON);
     root.lookup_token(&gone).await.map_err(text)?;
     own.lookup_self().await.map_err(text)?;
 
     cluster.node_mut(sleeper)?.process()?.pause();
-    // Late writes and late reads, queued while it sleeps.
+    // Queue writes and reads while the node is paused.
     let mut writes = JoinSet::new();
     let mut reads = JoinSet::new();
     let asleep = Instant::now();
@@ -146,7 +144,7 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
     while let Some(read) = reads.join_next().await {
         read.map_err(text)??;
     }
-    // And for a while after: as soon as it answers, it refuses.
+    // For a while after resuming, every response must reject the revoked token.
     let until_then = Instant::now() + Duration::from_secs(1);
     while Instant::now() < until_then {
         let asked = root
@@ -154,7 +152,7 @@ async fn paused_round(cluster: &mut ServerCluster) -> Outcome<()> {
             .lookup_token(&gone)
             .await;
         ensure(asked.is_err(), || {
-            "the resumed leader shows a revoked token".into()
+            "the resumed leader returned a revoked token".into()
         })?;
     }
     cluster.node(sleeper)?.refuses(&gone).await?;
@@ -185,11 +183,11 @@ async fn late_read(client: Client, gone: Secret, number: usize) -> Outcome<()> {
         _ => client.lookup_self().await.is_ok(),
     };
     ensure(!shown, || {
-        format!("late read {number}: the resumed leader shows a revoked token")
+        format!("late read {number}: the resumed leader returned a revoked token")
     })
 }
 
-/// A write with an id of its own, so that its effect can be looked for.
+/// Creates a token with a chosen ID, so that the write's effect can be checked later.
 async fn late_write(root: Client, id: String) -> (String, Result<(), Applied>) {
     let request = tenure_client::proto::CreateTokenRequest {
         id: Some(id.clone()),
@@ -199,7 +197,7 @@ async fn late_write(root: Client, id: String) -> (String, Result<(), Applied>) {
     (id, outcome.map(drop).map_err(|error| error.applied()))
 }
 
-/// What was acknowledged is there; what was refused without effect isn't.
+/// An acknowledged write must be present, and a write reported as not applied must be absent.
 async fn check_late_write(
     clients: Vec<Client>,
     id: String,
@@ -213,14 +211,14 @@ async fn check_late_write(
         };
         match outcome {
             Ok(()) => ensure(found, || "an acknowledged late write is lost".into())?,
-            Err(Applied::No) => ensure(!found, || "a refused late write took effect".into())?,
+            Err(Applied::No) => ensure(!found, || "a rejected late write took effect".into())?,
             Err(Applied::Maybe) => {}
         }
     }
     Ok(())
 }
 
-/// One other node is unsealed: it takes over. None is: unsealing one restores service.
+/// If one other node is unsealed, it takes over. If none is, unsealing one restores service.
 #[test]
 fn sealed_nodes_follow_and_unsealed_ones_lead() {
     run(
@@ -236,7 +234,7 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
                 .node(closed)?
                 .wait_health("tenure.ready", Health::NotServing)
                 .await?;
-            // Replicated to the sealed node too: it is half of the quorum later.
+            // This write is also replicated to the sealed node, which is later part of the quorum.
             let (late, _) = make(&cluster.client_of(&[active, open])?, wish("late")).await?;
             cluster.node_mut(active)?.kill();
             let next = cluster.wait_active().await?;
@@ -249,7 +247,7 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
             let (last, _) = make(&cluster.root_at(open)?, wish("last")).await?;
             scenario.say("the unsealed node took over");
 
-            // Now without any unsealed node: the killed one comes back sealed, the active dies.
+            // Leave no unsealed node: the killed node restarts sealed, and the active node dies.
             cluster.restart(active).await?;
             cluster.node_mut(open)?.kill();
             let sealed = [active, closed];
@@ -263,7 +261,7 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
                     format!("sealed node: {reason:?}")
                 })?;
             }
-            // The one that holds everything: written while the other was down.
+            // Unseal the node with the complete log. The other one was down during the last write.
             cluster.unseal(closed).await?;
             let next = cluster.wait_active().await?;
             ensure(next == closed, || {
@@ -288,7 +286,8 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
     );
 }
 
-/// SIGTERM of the active node under load: it hands over first, its calls end, it exits 0.
+/// On SIGTERM under load, the active node transfers leadership, finishes its calls and exits with
+/// 0.
 #[test]
 fn sigterm_hands_over() {
     run("failover::sigterm_hands_over", async |scenario| {
@@ -302,36 +301,37 @@ fn sigterm_hands_over() {
         traffic.wait_acked(100).await?;
         let gap = traffic.longest_gap(told);
         let node = cluster.node_mut(active)?;
-        let end = until("the process ends", SOON, async || {
-            node.process()?.exited().ok_or_else(|| "it runs".to_owned())
+        let end = until("the process exits", SOON, async || {
+            node.process()?.exited().ok_or_else(|| "still running".to_owned())
         })
         .await?;
         scenario.say(format!("to node {next}; gap {} ms; {end}", gap.as_millis()));
-        ensure(end.success(), || format!("it ended with {end}"))?;
-        // No election timeout has to pass: a hand-over is quicker than a death.
+        ensure(end.success(), || format!("exited with {end}"))?;
+        // A transfer does not wait for an election timeout, so it is faster than failover after a
+        // crash.
         ensure(gap < Duration::from_millis(1500), || {
             format!("a gap of {gap:?}")
         })?;
         let notes = traffic.finish().await?;
         notes.verify(&cluster, &others(active)).await?;
-        // A standby that ends disturbs nobody.
+        // Terminating a standby does not change the active node.
         cluster.restart(active).await?;
         cluster.unseal(active).await?;
         cluster.wait_complete().await?;
         let node = cluster.node_mut(active)?;
         node.process()?.terminate();
-        let end = until("the standby ends", SOON, async || {
-            node.process()?.exited().ok_or_else(|| "it runs".to_owned())
+        let end = until("the standby exits", SOON, async || {
+            node.process()?.exited().ok_or_else(|| "still running".to_owned())
         })
         .await?;
-        ensure(end.success(), || format!("the standby ended with {end}"))?;
+        ensure(end.success(), || format!("the standby exited with {end}"))?;
         ensure(cluster.wait_active().await? == next, || {
             "the active node changed".into()
         })
     });
 }
 
-/// Step-down under load, through a standby: another node becomes active, nothing is lost.
+/// A step-down requested through a standby under load activates another node and loses nothing.
 #[test]
 fn step_down_under_load() {
     run("failover::step_down_under_load", async |scenario| {
@@ -346,7 +346,7 @@ fn step_down_under_load() {
             until("another node is active", SOON, async || {
                 match cluster.wait_active().await? {
                     next if next != active => Ok(next),
-                    _ => Err("the same one".to_owned()),
+                    _ => Err("the same node is still active".to_owned()),
                 }
             })
             .await?;

@@ -1,4 +1,4 @@
-//! The github login on real nodes, at a GitHub that is played here.
+//! The GitHub auth method on real nodes, against a fake GitHub API.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,14 +17,16 @@ const LOGIN: &str = "auth/github/login";
 const CONFIG: &str = "auth/github/config";
 const RENEW: &str = "auth/token/renew-self";
 const OWN: &str = "auth/token/lookup-self";
-/// The organisation's.
+/// The organization's ID.
 const ID: u64 = 42;
-/// Questions of one login: who it is, their organisations, their teams and that there are no more.
+/// API requests per login: the user, their organizations, their teams, and the empty next page of
+/// teams.
 const QUESTIONS: u64 = 4;
-/// Those who log in at the same time.
+/// Number of concurrent logins.
 const CLIENTS: usize = 12;
 
-/// Knows the tokens `ghp_<name>` of those who are in the organisation acme, and in its team `orders`.
+/// A fake GitHub API. It accepts tokens of the form `ghp_<name>`. Its members belong to the
+/// organization `acme` and its team `orders`.
 pub struct GitHub {
     stub: HttpsStub,
     members: Arc<Mutex<BTreeSet<String>>>,
@@ -78,12 +80,12 @@ impl GitHub {
     fn has_asked(&self, times: u64) -> Outcome<()> {
         let asked = self.asked.load(Ordering::Relaxed);
         ensure(asked == times, || {
-            format!("asked {asked} times, not {times}")
+            format!("received {asked} requests, expected {times}")
         })
     }
 }
 
-/// As GitHub's API answers, with more in it than is needed.
+/// Responds like GitHub's API, including fields that Tenure does not need.
 fn answer(head: &str, members: &BTreeSet<String>) -> (&'static str, Value) {
     let path = head.split(' ').nth(1).unwrap_or_default();
     let path = path.strip_prefix("/api/v3/").unwrap_or_default();
@@ -146,9 +148,9 @@ async fn log_in(http: &mut Http, user: &str) -> Outcome<Answer> {
     http.with("").ask("POST", LOGIN, &proof).await
 }
 
-/// semantics: "logins at other systems", "github", "github renewal".
+/// See "logins at other systems", "github" and "github renewal" in docs/semantics.md.
 ///
-/// Planted bug: the answers that a login has are forgotten when its commit is sent back. Caught: its questions wait for others.
+/// Fails if a login repeats its GitHub requests when its commit conflicts and is retried.
 #[test]
 fn members_log_in_through_any_node() {
     run("github::members_log_in", async |scenario| {
@@ -161,7 +163,7 @@ fn members_log_in_through_any_node() {
         let ann = "QZJXKannVWPTGH";
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::to(&cluster, standby, root.expose()).await?;
-        // Who isn't who it should be is told nothing.
+        // No request is sent to a server with an untrusted certificate.
         enable(&mut admin, &github.config(&Authority::new()?)).await?;
         let mut http = Http::to(&cluster, standby, "").await?;
         log_in(&mut http, ann).await?.must_be(503)?;
@@ -174,7 +176,7 @@ fn members_log_in_through_any_node() {
         ensure(nobody.body == stranger.body, || {
             format!("{nobody:?} {stranger:?}")
         })?;
-        // The same where a right proof gives no token.
+        // Valid credentials from a disallowed address get the same response.
         let far = r#"{"token_bound_cidrs":"192.0.2.0/24"}"#;
         admin.ask("POST", CONFIG, far).await?.must_be(204)?;
         let elsewhere = log_in(&mut http, ann).await?.must_be(403)?;
@@ -187,7 +189,8 @@ fn members_log_in_through_any_node() {
             .must_be(204)?;
 
         github.asked.store(0, Ordering::Relaxed);
-        // All of them make the user's entity: one commit stands, and the others run again.
+        // Every login tries to create the user's entity. One commit wins, and the others are
+        // retried.
         github.stub.answer_together(CLIENTS);
         let mut clients = JoinSet::new();
         for index in 0..CLIENTS {
@@ -227,7 +230,7 @@ fn members_log_in_through_any_node() {
     });
 }
 
-/// semantics: "break glass".
+/// See "break glass" in docs/semantics.md.
 #[test]
 fn all_tokens_of_github_end_at_once() {
     run("github::all_tokens_end", async |scenario| {
@@ -258,7 +261,7 @@ fn all_tokens_of_github_end_at_once() {
                 tokens.push(token);
             }
         }
-        // That GitHub is away holds nothing up.
+        // Revocation does not depend on GitHub being available.
         github.stub.set_away(true);
         let revoke = "sys/leases/revoke-prefix/auth/github";
         admin.ask("POST", revoke, "").await?.must_be(204)?;
@@ -281,7 +284,7 @@ fn the_recipe_for_github_works() {
     run("github::the_recipe_for_github_works", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let github = GitHub::start(&cluster, scenario, &["ann"]).await?;
-        // It names no server: that of the test is an Enterprise Server.
+        // The guide names no server, so configure the fake as a GitHub Enterprise Server.
         let (at, ca) = (json!(github.url()), json!(cluster.authority.pem()));
         let config = r#"{"organization": "acme""#;
         let local = format!(r#"{config}, "base_url": {at}, "ca_cert": {ca}"#);

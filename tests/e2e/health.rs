@@ -1,4 +1,4 @@
-//! Health on both listeners, asked and watched, through seal, unseal and failover.
+//! Health checks and watches on both listeners, across seal, unseal and failover.
 
 use tenure_client::Health;
 use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
@@ -11,7 +11,7 @@ use crate::{ensure, raw, run, text};
 
 const SERVICES: [&str; 3] = ["", "tenure.ready", "tenure.active"];
 
-/// The same three answers on both listeners, at every turn of a node's life.
+/// Both listeners report the same three statuses at every stage of a node's lifecycle.
 #[test]
 fn health_through_a_life() {
     run("health::health_through_a_life", async |scenario| {
@@ -40,12 +40,12 @@ fn health_through_a_life() {
         cluster.node_mut(next)?.kill();
         let last = cluster.wait_active().await?;
         expect(&cluster, last, [true, true, true]).await?;
-        // The one that was sealed was asleep, then active, then not: its watcher saw it.
+        // The watch on the node that was sealed saw NOT_SERVING (2), SERVING (1), then NOT_SERVING.
         for wanted in [2, 1, 2] {
             let told = next_of(&mut watches[active]).await?;
             ensure(told == wanted, || format!("watch: {told}, not {wanted}"))?;
         }
-        // A lone survivor can't serve: it lost its quorum, and says so.
+        // The last node has lost its quorum, and reports that it is not ready.
         let rest = (0..3)
             .find(|index| *index != next && *index != last)
             .unwrap();
@@ -54,7 +54,7 @@ fn health_through_a_life() {
     });
 }
 
-/// Waits until both listeners say so.
+/// Waits until both listeners report the `wanted` status for each of `SERVICES`.
 async fn expect(cluster: &ServerCluster, index: usize, wanted: [bool; 3]) -> Outcome<()> {
     let node = cluster.node(index)?;
     for (service, wanted) in SERVICES.into_iter().zip(wanted) {
@@ -76,7 +76,7 @@ async fn expect(cluster: &ServerCluster, index: usize, wanted: [bool; 3]) -> Out
     }
     ensure(
         node.health("no.such.service").await.map_err(text)? == Health::Unknown,
-        || "an unknown service has a health".into(),
+        || "an unknown service has a known health status".into(),
     )
 }
 
@@ -94,11 +94,11 @@ async fn watch(
 
 async fn next_of(watch: &mut tonic::Streaming<HealthCheckResponse>) -> Outcome<i32> {
     let next = tokio::time::timeout(SOON, watch.message()).await;
-    let next = next.map_err(|_| "the watch is silent")?.map_err(text)?;
+    let next = next.map_err(|_| "the watch sent no update")?.map_err(text)?;
     Ok(next.ok_or("the watch ended")?.status)
 }
 
-/// The plain-text listener serves health and nothing else.
+/// The plaintext listener serves only the health service.
 #[test]
 fn the_plain_listener_serves_health_alone() {
     run(
@@ -124,8 +124,8 @@ fn the_plain_listener_serves_health_alone() {
             let asked = ServerReflectionClient::new(plain)
                 .server_reflection_info(tokio_stream::once(Default::default()))
                 .await;
-            ensure(asked.is_err(), || "reflection in plain text".into())?;
-            // And TLS isn't to be had by plain text on the client port.
+            ensure(asked.is_err(), || "the plaintext listener serves reflection".into())?;
+            // The TLS client port does not accept plaintext.
             let api = cluster.node(0)?.api;
             let plain = Endpoint::from_shared(format!("http://{api}"))
                 .map_err(text)?
@@ -133,7 +133,7 @@ fn the_plain_listener_serves_health_alone() {
             let status = "/tenure.v1.SealService/GetSealStatus";
             let answer = raw::call(&plain, status, Vec::new(), None).await;
             ensure(answer.is_err(), || {
-                "the client port speaks plain text".into()
+                "the client port accepts plaintext".into()
             })
         },
     );

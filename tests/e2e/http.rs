@@ -1,4 +1,4 @@
-//! The HTTP API of the real program: beside gRPC on one port, through every node, in every state.
+//! The HTTP API, which shares a port with gRPC, through every node and in every seal state.
 
 use serde_json::{Value, json};
 use tenure_client::Secret;
@@ -9,7 +9,7 @@ use tonic::client::GrpcService;
 use crate::http_client::Http;
 use crate::{ensure, make, raw, run, text, three, wish};
 
-/// Planted bug: a lookup that names no token looks up none, and not the caller's own. Caught.
+/// Also checks that a lookup without a token in its body returns the caller's own token.
 #[test]
 fn tokens_are_the_same_at_both_doors_of_every_node() {
     run(
@@ -20,7 +20,7 @@ fn tokens_are_the_same_at_both_doors_of_every_node() {
             let root = cluster.root();
             let root = root.expose();
             for index in 0..3 {
-                // One connection for all of it: it is kept alive.
+                // Use one keep-alive connection for all requests.
                 let mut http = Http::to(&cluster, index, root).await?;
                 let body = r#"{"policies":["default"],"ttl":"1h","meta":{"n":1},"colour":"red"}"#;
                 let made = http
@@ -39,7 +39,7 @@ fn tokens_are_the_same_at_both_doors_of_every_node() {
                     || made.body.clone(),
                 )?;
                 everywhere(&cluster, &token, 200).await?;
-                // Over the other protocol, at another node.
+                // Look it up over gRPC on another node.
                 let other = cluster.root_at((index + 1) % 3)?;
                 let seen = other.lookup_accessor(&accessor).await.map_err(text)?;
                 ensure(seen.meta.get("n").map(String::as_str) == Some("1"), || {
@@ -50,7 +50,7 @@ fn tokens_are_the_same_at_both_doors_of_every_node() {
                     .await
                     .map_err(text)?;
                 everywhere(&cluster, &token, 403).await?;
-                // And the other way.
+                // Create over gRPC, and use over HTTP.
                 let (token, _) = make(&other, wish("grpc")).await?;
                 everywhere(&cluster, token.expose(), 200).await?;
                 let body = json!({ "token": token.expose() }).to_string();
@@ -95,7 +95,7 @@ fn tokens_are_the_same_at_both_doors_of_every_node() {
     );
 }
 
-/// What each node answers to a lookup of its own by this token.
+/// Checks that `lookup-self` returns `status` on every node, with both kinds of token header.
 async fn everywhere(cluster: &ServerCluster, token: &str, status: u16) -> Outcome<()> {
     for index in 0..3 {
         let mut http = Http::to(cluster, index, token).await?;
@@ -108,7 +108,8 @@ async fn everywhere(cluster: &ServerCluster, token: &str, status: u16) -> Outcom
     Ok(())
 }
 
-/// Two uses on two nodes, and none on the third. What needs no token spends none.
+/// A two-use token works on two nodes and fails on the third. Unauthenticated endpoints consume no
+/// use.
 async fn uses_are_counted(cluster: &ServerCluster) -> Outcome<()> {
     let root = cluster.root();
     let mut http = Http::to(cluster, 0, root.expose()).await?;
@@ -118,7 +119,7 @@ async fn uses_are_counted(cluster: &ServerCluster) -> Outcome<()> {
     for (index, path, status) in [
         (0, "sys/seal-status", 200),
         (1, "auth/token/lookup-self", 200),
-        // A path that isn't there costs a use, too.
+        // A request for an unknown path also consumes a use.
         (2, "no/such/path", 403),
         (0, "auth/token/lookup-self", 403),
     ] {
@@ -128,7 +129,7 @@ async fn uses_are_counted(cluster: &ServerCluster) -> Outcome<()> {
     Ok(())
 }
 
-/// HTTP/2 isn't gRPC's alone.
+/// Checks that HTTP/2 also serves the JSON API.
 async fn json_over_http2(cluster: &ServerCluster, root: &str) -> Outcome<()> {
     let mut channel = raw::channel(cluster, 0)?;
     std::future::poll_fn(|cx| GrpcService::<Body>::poll_ready(&mut channel, cx))
@@ -217,8 +218,8 @@ fn leases_live_at_the_http_door() {
     });
 }
 
-/// Planted bug: a path that nothing serves is refused without the pipeline, so that a sealed node
-/// doesn't say that it is sealed and a stranger learns what there is. Caught, and by the test below.
+/// Fails if an unknown path is rejected outside the pipeline. A sealed node would then not report
+/// that it is sealed, and an unauthenticated client could discover which paths exist.
 #[test]
 fn a_node_says_over_http_what_it_is() {
     run("http::a_node_says_over_http_what_it_is", async |scenario| {
@@ -264,7 +265,7 @@ fn a_node_says_over_http_what_it_is() {
             .await?
             .must_be(400)?;
         http.ask("POST", "sys/unseal", "{}").await?.must_be(400)?;
-        // In both spellings.
+        // Shares are accepted in both hex and base64.
         let first = json!({ "key": made.text("/keys/0")? }).to_string();
         let status = http.ask("POST", "sys/unseal", &first).await?.must_be(200)?;
         ensure(
@@ -297,8 +298,8 @@ fn a_node_says_over_http_what_it_is() {
     });
 }
 
-/// What health and seal-status show: Vault's fields, the threshold and the shares, and the
-/// cluster's name once the node is open.
+/// Checks the fields of `sys/health` and `sys/seal-status`. `shares` is the threshold and the share
+/// count. The cluster name appears only once the node is unsealed.
 async fn status_says(http: &mut Http, code: u16, shares: (u64, u64)) -> Outcome<()> {
     let health = http.ask("GET", "sys/health", "").await?.must_be(code)?;
     let status = http.ask("GET", "sys/seal-status", "").await?.must_be(200)?;
@@ -326,7 +327,7 @@ async fn status_says(http: &mut Http, code: u16, shares: (u64, u64)) -> Outcome<
     ensure(fits, || status.body)
 }
 
-/// Requests that are no good: what they are told, with a good token and without one.
+/// Checks the responses to invalid requests, with and without a valid token.
 #[test]
 fn bad_requests_are_told_so() {
     run("http::bad_requests_are_told_so", async |scenario| {
@@ -447,7 +448,7 @@ async fn wrapped_and_forms(cluster: &ServerCluster, good: &str) -> Outcome<()> {
     Ok(())
 }
 
-/// Requests are counted under the pattern of their route, never under what a stranger wrote.
+/// Metric labels use the route pattern, never the path that a client sent.
 async fn names_are_from_a_closed_set(cluster: &ServerCluster) -> Outcome<()> {
     let mut http = Http::plain(cluster.node(0)?.metrics, "").await?;
     let shown = http.send("GET", "/metrics", "", "").await?.must_be(200)?;

@@ -1,4 +1,5 @@
-//! HTTP/1.1 as plain clients speak it: one connection, kept alive, every byte as the test wants it.
+//! A minimal HTTP/1.1 client with one keep-alive connection. Tests control every byte that it
+//! sends.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,22 +15,22 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream};
 
 use crate::text;
 
-/// An answer takes longer than this only from a node that hangs.
+/// Only a hung node takes longer than this to respond.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// No answer of these tests is longer.
+/// The largest response that the tests expect.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-/// A connection, with the token that its requests show.
+/// A connection, and the token to send with its requests.
 pub struct Http {
     stream: Box<dyn Stream>,
     token: Option<String>,
     left: Vec<u8>,
 }
 
-/// An answer.
+/// An HTTP response. `head` holds the status line and headers in lower case.
 #[derive(Debug)]
 pub struct Answer {
     pub status: u16,
@@ -38,12 +39,12 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// Its body as JSON; `null` if it is none.
+    /// Returns the body as JSON, or `null` if it is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or(Value::Null)
     }
 
-    /// A text in its JSON, by pointer.
+    /// Returns the string at a JSON pointer in the body.
     pub fn text(&self, pointer: &str) -> Outcome<String> {
         let found = self.json();
         let found = found.pointer(pointer).and_then(Value::as_str);
@@ -52,31 +53,31 @@ impl Answer {
             .ok_or_else(|| format!("no {pointer} in {self:?}"))
     }
 
-    /// Fails unless it has this status.
+    /// Fails unless the response has this status.
     pub fn must_be(self, status: u16) -> Outcome<Self> {
         if self.status == status {
             Ok(self)
         } else {
-            Err(format!("not {status}: {self:?}"))
+            Err(format!("expected status {status}: {self:?}"))
         }
     }
 }
 
 impl Http {
-    /// Connects to a node over TLS, as clients of HTTP/1.1 do.
+    /// Connects to a node over TLS.
     pub async fn to(cluster: &ServerCluster, index: usize, token: &str) -> Outcome<Self> {
         let address = cluster.node(index)?.api;
         let tcp = TcpStream::connect(address).await.map_err(text)?;
         Self::over_tls(cluster, tcp, token).await
     }
 
-    /// The same to another server that has a certificate of the cluster's authority.
+    /// Connects to any server with a certificate from the cluster's CA.
     pub async fn at(cluster: &ServerCluster, address: SocketAddr, token: &str) -> Outcome<Self> {
         let tcp = TcpStream::connect(address).await.map_err(text)?;
         Self::over_tls(cluster, tcp, token).await
     }
 
-    /// The same from another address of this machine.
+    /// Connects to a node from the given local address.
     pub async fn from(
         cluster: &ServerCluster,
         from: [u8; 4],
@@ -114,13 +115,13 @@ impl Http {
         Ok(Self::over(tls, token))
     }
 
-    /// Connects in plain text.
+    /// Connects without TLS.
     pub async fn plain(address: SocketAddr, token: &str) -> Outcome<Self> {
         let tcp = TcpStream::connect(address).await.map_err(text)?;
         Ok(Self::over(tcp, token))
     }
 
-    /// Connects to a socket in the file system.
+    /// Connects to a Unix socket.
     pub async fn at_file(path: &Path, token: &str) -> Outcome<Self> {
         let unix = UnixStream::connect(path).await.map_err(text)?;
         Ok(Self::over(unix, token))
@@ -134,13 +135,13 @@ impl Http {
         }
     }
 
-    /// Changes the token.
+    /// Sets the token for later requests. An empty string sends none.
     pub fn with(&mut self, token: &str) -> &mut Self {
         self.token = (!token.is_empty()).then(|| token.to_owned());
         self
     }
 
-    /// A request under `/v1/`, on this connection.
+    /// Sends a request for a path under `/v1/`.
     pub async fn ask(&mut self, verb: &str, path: &str, body: &str) -> Outcome<Answer> {
         let token = match &self.token {
             Some(token) => format!("x-vault-token: {token}\r\n"),
@@ -149,7 +150,7 @@ impl Http {
         self.send(verb, &format!("/v1/{path}"), &token, body).await
     }
 
-    /// A request with headers of its own, each ended with CRLF.
+    /// Sends a request with custom headers, each terminated by CRLF. Does not add the token.
     pub async fn send(
         &mut self,
         verb: &str,
@@ -165,7 +166,7 @@ impl Http {
         self.raw(request.as_bytes(), verb == "HEAD").await
     }
 
-    /// These bytes, and the answer to them.
+    /// Sends raw bytes and returns the response.
     pub async fn raw(&mut self, bytes: &[u8], without_body: bool) -> Outcome<Answer> {
         let exchange = async {
             self.stream.write_all(bytes).await.map_err(text)?;
@@ -173,10 +174,10 @@ impl Http {
             self.read(without_body).await
         };
         let answer = tokio::time::timeout(PATIENCE, exchange).await;
-        answer.map_err(|_| "no answer in time".to_owned())?
+        answer.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 
-    /// Sends the head of a request with a token; its body is the caller's.
+    /// Sends the head of a request, including the token. The caller sends the body.
     pub async fn begin(&mut self, verb: &str, target: &str, headers: &str) -> Outcome<()> {
         let token = self.token.clone().unwrap_or_default();
         let head = format!(
@@ -185,7 +186,7 @@ impl Http {
         self.stream.write_all(head.as_bytes()).await.map_err(text)
     }
 
-    /// A request whose answer is a file of any size. The connection ends with it.
+    /// Downloads a file of any size, and closes the connection.
     pub async fn download(&mut self, target: &str) -> Outcome<Vec<u8>> {
         self.begin("GET", target, "connection: close\r\n").await?;
         self.stream.flush().await.map_err(text)?;
@@ -204,15 +205,15 @@ impl Http {
         }
     }
 
-    /// Sends a file of any size, and gives the answer to it.
+    /// Uploads a file of any size and returns the response.
     pub async fn upload(&mut self, verb: &str, target: &str, file: &[u8]) -> Outcome<Answer> {
         let length = format!("content-length: {}\r\n", file.len());
         self.begin(verb, target, &length).await?;
-        // A node that refuses may answer before it has all.
+        // A node may reject the upload before it has read all of it.
         let _ = self.stream.write_all(file).await;
         let _ = self.stream.flush().await;
         let answer = tokio::time::timeout(PATIENCE, self.read(false)).await;
-        answer.map_err(|_| "no answer in time".to_owned())?
+        answer.map_err(|_| "timed out waiting for the response".to_owned())?
     }
 
     async fn read(&mut self, without_body: bool) -> Outcome<Answer> {
@@ -250,17 +251,17 @@ impl Http {
         let mut buffer = vec![0; 16 << 10];
         let count = self.stream.read(&mut buffer).await.map_err(text)?;
         if count == 0 {
-            return Err("the connection ended".to_owned());
+            return Err("the connection was closed".to_owned());
         }
         self.left.extend_from_slice(&buffer[..count]);
         if self.left.len() > ANSWER_BYTES_MAX {
-            return Err("the answer has no end".to_owned());
+            return Err("the response is too large".to_owned());
         }
         Ok(())
     }
 }
 
-/// A body of chunks, without their lengths.
+/// Decodes a body with chunked transfer encoding.
 fn unchunked(mut body: &[u8]) -> Outcome<Vec<u8>> {
     let mut whole = Vec::new();
     loop {
@@ -270,7 +271,7 @@ fn unchunked(mut body: &[u8]) -> Outcome<Vec<u8>> {
         if length == 0 {
             return Ok(whole);
         }
-        whole.extend_from_slice(rest.get(2..2 + length).ok_or("half a chunk")?);
-        body = rest.get(4 + length..).ok_or("a chunk without its end")?;
+        whole.extend_from_slice(rest.get(2..2 + length).ok_or("truncated chunk")?);
+        body = rest.get(4 + length..).ok_or("chunk without a terminator")?;
     }
 }

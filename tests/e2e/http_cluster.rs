@@ -1,5 +1,5 @@
-//! What clients ask of nodes over HTTP: who leads, how the members are, where to go instead; and a
-//! node that joins by the client address of another one.
+//! Cluster endpoints over HTTP: leader, member status, redirects, and joining through another
+//! node's client address.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::http_client::Http;
 use crate::http_rows::Rows;
 use crate::{ensure, run, three};
 
-/// How long the cluster may take to agree.
+/// The time limit for the cluster to converge.
 const AGREES: Duration = Duration::from_secs(30);
 
-/// semantics: "leader", "list-peers, configuration, autopilot", "metrics".
+/// See "leader", "list-peers, configuration, autopilot" and "metrics" in docs/semantics.md.
 #[test]
 fn every_node_says_how_the_cluster_is() {
     run("http_cluster::every_node_says", async |scenario| {
@@ -51,7 +51,7 @@ fn every_node_says_how_the_cluster_is() {
                 nodes.len() == 3 && actives == 1 && status["nodes"].is_array(),
                 || status.to_string(),
             )?;
-            until("the version is noted", AGREES, async || {
+            until("the version is recorded", AGREES, async || {
                 let mut http = Http::to(&cluster, index, root.expose()).await?;
                 let path = "sys/version-history";
                 let said = http.ask("LIST", path, "").await?.must_be(200)?.json();
@@ -85,7 +85,7 @@ fn every_node_says_how_the_cluster_is() {
     });
 }
 
-/// semantics: "sys/metrics", in both forms.
+/// Checks `sys/metrics` in both formats.
 async fn metrics(cluster: &ServerCluster, index: usize, root: &str) -> Outcome<()> {
     let mut http = Http::to(cluster, index, root).await?;
     let text = http.ask("GET", "sys/metrics?format=prometheus", "").await?;
@@ -122,7 +122,7 @@ async fn metrics(cluster: &ServerCluster, index: usize, root: &str) -> Outcome<(
         .map(drop)
 }
 
-/// Each of them is a right of its own, by the path that it is asked at.
+/// Checks that each endpoint requires a permission on its own path.
 async fn rights(cluster: &ServerCluster, root: &str) -> Outcome<()> {
     let mut rows = Rows::of(cluster, root).await?;
     let paths = [
@@ -152,7 +152,8 @@ async fn rights(cluster: &ServerCluster, root: &str) -> Outcome<()> {
     Ok(())
 }
 
-/// semantics: "forwarding": a client may ask to be sent on instead of having its call passed on.
+/// Checks that a client can request a redirect instead of forwarding. See "forwarding" in
+/// docs/semantics.md.
 async fn elsewhere(cluster: &mut ServerCluster, active: usize) -> Outcome<()> {
     let leader = cluster.node(active)?.url();
     let root = cluster.root();
@@ -165,14 +166,14 @@ async fn elsewhere(cluster: &mut ServerCluster, active: usize) -> Outcome<()> {
         let mut http = Http::to(cluster, index, "").await?;
         let answer = http.send("PUT", path, &stays, body).await?;
         if index == active {
-            // With a warning about the query parameter.
+            // The status is 200, not 204, because of a warning about the query parameter.
             answer.must_be(200)?;
         } else {
             let answer = answer.must_be(307)?;
             let wanted = format!("location: {leader}{path}\r\n");
             ensure(answer.head.contains(&wanted), || answer.head.clone())?;
         }
-        // What any node can answer, it answers.
+        // A standby serves reads itself instead of redirecting.
         http.send("GET", "/v1/auth/token/lookup-self", &stays, "")
             .await?
             .must_be(200)?;
@@ -180,8 +181,8 @@ async fn elsewhere(cluster: &mut ServerCluster, active: usize) -> Outcome<()> {
     Ok(())
 }
 
-/// semantics: "step-down", "join". The one that joins is told a client address alone, and is given
-/// the shares over HTTP.
+/// The joining node is given only a client address, and receives its shares over HTTP. See
+/// "step-down" and "join" in docs/semantics.md.
 #[test]
 fn a_lone_node_and_one_that_joins_it() {
     run("http_cluster::a_lone_node", async |scenario| {
@@ -193,7 +194,7 @@ fn a_lone_node_and_one_that_joins_it() {
         let at = first.node(0)?.api;
         let root = first.root();
         let mut http = Http::plain(at, root.expose()).await?;
-        // Nobody to hand over to: as with Vault and OpenBao a success that changes nothing.
+        // With no other node, step-down succeeds without effect, as in Vault and OpenBao.
         http.ask("PUT", "sys/step-down", "").await?.must_be(204)?;
         http.ask("PUT", "cubbyhole/a", r#"{"k":"v"}"#)
             .await?
@@ -210,7 +211,7 @@ fn a_lone_node_and_one_that_joins_it() {
         let mut late = ServerCluster::spawn(&dir, &scenario.logs(), options.clone()).await?;
         let node = late.node_mut(0)?;
         node.kill();
-        // It was named as the first one.
+        // Rename the node, because its default name is that of the first node.
         node.name = "late".to_owned();
         node.data = dir.join("data");
         node.configure(&[], &options)?;

@@ -1,5 +1,5 @@
-//! Mounts over HTTP, row by row, each row at another node; and what clients ask of mounts with a
-//! token that has rights in one of them alone, over gRPC and HTTP.
+//! Table-driven tests of mounts over HTTP, with each request sent to a different node. Also tests
+//! mount lookups over gRPC and HTTP by a token that has access to only one mount.
 
 use serde_json::json;
 use tenure_client::Secret;
@@ -7,7 +7,7 @@ use tenure_client::Secret;
 use crate::http_rows::Rows;
 use crate::{ensure, run, text, three};
 
-/// semantics: "mounts", "some sys paths answer at both places".
+/// See "mounts" and "some sys paths answer at both places" in docs/semantics.md.
 #[test]
 fn mounts() {
     run("http_mounts::mounts", async |scenario| {
@@ -93,7 +93,7 @@ fn mounts() {
             ("GET", "sys/mounts/none", "", 400, ""),
             ("GET", "sys/mounts/none/tune", "", 400, ""),
             ("POST", "sys/mounts/none/tune", "{}", 400, ""),
-            // What is absent or empty stays.
+            // Omitted or empty fields keep their values.
             (
                 "POST",
                 "sys/mounts/a/b/tune",
@@ -151,7 +151,7 @@ fn mounts() {
         let warned = rows.ask(("POST", "sys/mounts/odd", odd, 200, "")).await?;
         let said = warned.text("/warnings/0")?;
         ensure(said.contains("config.colour, shape"), || said.clone())?;
-        // An upgrade in place.
+        // Upgrade kv to version 2 in place.
         rows.all(&[
             ("PUT", "odd/x", r#"{"k":"v"}"#, 204, ""),
             (
@@ -176,7 +176,8 @@ fn mounts() {
     });
 }
 
-/// semantics: "remount async with migration_id"; here it is done when it is answered.
+/// Vault remounts asynchronously and returns a `migration_id`. Tenure returns one too, but finishes
+/// before responding.
 async fn moves(rows: &mut Rows) -> tenure_tests::server_cluster::Outcome<()> {
     rows.ask(("PUT", "a/b/data/x", r#"{"data":{"k":"v"}}"#, 200, ""))
         .await?;
@@ -225,8 +226,8 @@ async fn moves(rows: &mut Rows) -> tenure_tests::server_cluster::Outcome<()> {
     .await
 }
 
-/// Clients ask what a mount is before they read a secret of it: a policy that speaks of secrets
-/// alone is enough, over gRPC and HTTP.
+/// Clients look up a mount before reading a secret from it. Any permission inside the mount is
+/// enough for that, over both gRPC and HTTP.
 #[test]
 fn a_right_in_a_mount_shows_the_mount() {
     run("http_mounts::a_right_in_a_mount", async |scenario| {

@@ -1,5 +1,5 @@
-//! Requests in rows: each goes to another node of a cluster, on a connection that is kept alive, so
-//! that a table of them says what every node answers.
+//! Table-driven HTTP requests. Requests rotate through the nodes on keep-alive connections, so that
+//! one table tests every node.
 
 use serde_json::Value;
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
@@ -7,8 +7,8 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use crate::ensure;
 use crate::http_client::{Answer, Http};
 
-/// Verb, path under `/v1/`, body, status, and what the answer holds: JSON, of whose objects other
-/// fields may be there. An empty text: nothing is said of it.
+/// The method, the path under `/v1/`, the body, the expected status and the expected JSON. The
+/// response may have extra fields. An empty string skips the body check.
 pub type Row<'a> = (&'a str, &'a str, &'a str, u16, &'a str);
 
 /// Connections to all nodes of a cluster, with one token.
@@ -19,7 +19,7 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Connects.
+    /// Connects to every node.
     pub async fn of(cluster: &ServerCluster, token: &str) -> Outcome<Self> {
         let mut nodes = Vec::new();
         for index in 0..cluster.nodes.len() {
@@ -33,13 +33,13 @@ impl Rows {
         })
     }
 
-    /// Shows another token from now on.
+    /// Sets the token for later requests.
     pub fn with(&mut self, token: &str) -> &mut Self {
         self.token = token.to_owned();
         self
     }
 
-    /// One request to the next node, whatever it answers.
+    /// Sends a request to the next node without checking the response.
     pub async fn send(&mut self, verb: &str, path: &str, body: &str) -> Outcome<Answer> {
         let kind = match verb {
             "PATCH" => "content-type: application/merge-patch+json\r\n",
@@ -57,7 +57,7 @@ impl Rows {
         http.send(verb, &target, &headers, body).await
     }
 
-    /// One request to the next node.
+    /// Sends a request to the next node and checks the response.
     pub async fn ask(&mut self, row: Row<'_>) -> Outcome<Answer> {
         let (verb, path, body, status, wanted) = row;
         let answer = self.send(verb, path, body).await?;
@@ -72,7 +72,7 @@ impl Rows {
         Ok(answer)
     }
 
-    /// All of them, in order.
+    /// Checks all rows in order.
     pub async fn all(&mut self, rows: &[Row<'_>]) -> Outcome<()> {
         for row in rows {
             self.ask(*row).await?;
@@ -81,7 +81,7 @@ impl Rows {
     }
 }
 
-/// Whether `whole` says all that `part` says.
+/// Returns whether `whole` contains every field of `part`, recursively.
 fn is_within(part: &Value, whole: &Value) -> bool {
     match (part, whole) {
         (Value::Object(part), Value::Object(whole)) => part

@@ -1,5 +1,5 @@
-//! Secrets over HTTP, row by row, each row at another node: kv in both versions, cubbyholes, what is
-//! no secret's path, lists as a whole.
+//! Table-driven tests of secrets over HTTP, with each request sent to a different node: both kv
+//! versions, cubbyholes, unmounted paths and multi-page lists.
 
 use serde_json::{Value, json};
 use tenure_tests::server_cluster::{Outcome, ServerOptions};
@@ -8,7 +8,7 @@ use crate::http_client::Http;
 use crate::http_rows::Rows;
 use crate::{ensure, run, text, three};
 
-/// semantics: "kv v1", "envelope", "errors", "methods".
+/// See "kv v1", "envelope", "errors" and "methods" in docs/semantics.md.
 #[test]
 fn kv1() {
     run("http_secrets::kv1", async |scenario| {
@@ -57,7 +57,7 @@ fn kv1() {
             ),
             ("LIST", "kv/a/", "", 200, r#"{"data":{"keys":["x"]}}"#),
             ("LIST", "kv/none", "", 404, none),
-            // All levels at once. That there is nothing is no error here, as with Vault and OpenBao.
+            // SCAN lists recursively. As in Vault and OpenBao, an empty result is not an error.
             (
                 "SCAN",
                 "kv",
@@ -77,7 +77,7 @@ fn kv1() {
             ("SCAN", "cubbyhole", "", 405, ""),
             ("SCAN", "sys/policies/acl", "", 405, ""),
             ("GET", "kv?scan=true&list=true", "", 405, ""),
-            // A folder is no secret, a write to one a mistake, and the mount itself holds nothing.
+            // A directory cannot be read or written as a secret, and neither can the mount's root.
             ("GET", "kv/a/", "", 404, none),
             ("PUT", "kv/a/", r#"{"k":"v"}"#, 400, ""),
             ("PUT", "kv", r#"{"k":"v"}"#, 405, ""),
@@ -95,7 +95,7 @@ fn kv1() {
             ("LIST", "kv", "", 200, r#"{"data":{"keys":["a/","b"]}}"#),
         ])
         .await?;
-        // What was written comes back as it was, every digit of it.
+        // Numbers round-trip exactly.
         let exact = r#"{"n":12345678901234567890,"f":0.10,"e":1.5e40}"#;
         rows.ask(("PUT", "kv/n", exact, 204, "")).await?;
         let read = rows.ask(("GET", "kv/n", "", 200, "")).await?;
@@ -110,7 +110,7 @@ fn kv1() {
     });
 }
 
-/// Small bodies that would grow large.
+/// Checks that small bodies that would expand in memory are rejected.
 async fn bombs(rows: &mut Rows) -> Outcome<()> {
     let deep = format!(r#"{{"a":{}1{}}}"#, "[".repeat(50_000), "]".repeat(50_000));
     let wide = format!(r#"{{"a":[{}]}}"#, vec!["[]"; 100_000].join(","));
@@ -120,7 +120,7 @@ async fn bombs(rows: &mut Rows) -> Outcome<()> {
     rows.ask(("GET", "kv/bomb", "", 404, "")).await.map(drop)
 }
 
-/// semantics: "kv v2".
+/// See "kv v2" in docs/semantics.md.
 #[test]
 fn kv2() {
     run("http_secrets::kv2", async |scenario| {
@@ -257,7 +257,7 @@ fn kv2() {
             ),
             ("DELETE", "kv/metadata/b", "", 204, ""),
             ("GET", "kv/metadata/b", "", 404, r#"{"errors":[]}"#),
-            // A path of version 1: a 404 that says what to use instead.
+            // A version 1 path returns 404, with a warning that names the correct path.
             ("GET", "kv/a", "", 404, r#"{"data":null,"auth":null}"#),
             ("PUT", "kv/a", r#"{"k":"v"}"#, 404, r#"{"data":null}"#),
         ])
@@ -280,14 +280,14 @@ fn kv2() {
             let headers = format!("{good}{kind}");
             let answer = http.send("PATCH", path, &headers, body).await?;
             answer.must_be(status)?;
-            // Who has no token learns nothing of it.
+            // Without a token, the response is always 403.
             http.send("PATCH", path, kind, body).await?.must_be(403)?;
         }
         Ok(())
     });
 }
 
-/// semantics: "cubbyhole", "unknown paths", "default policy".
+/// See "cubbyhole", "unknown paths" and "default policy" in docs/semantics.md.
 #[test]
 fn cubbyholes_and_paths_of_nobody() {
     run("http_secrets::cubbyholes", async |scenario| {
@@ -350,7 +350,7 @@ fn cubbyholes_and_paths_of_nobody() {
             told.text("/errors/0")?.starts_with("no handler for route"),
             || told.body.clone(),
         )?;
-        // Without a token nobody learns what there is.
+        // A caller without a token cannot tell which paths exist.
         for row in [
             ("GET", "kv/a", "", 403, ""),
             ("PUT", "cubbyhole/a", r#"{"k":"v"}"#, 403, ""),
@@ -367,8 +367,8 @@ fn cubbyholes_and_paths_of_nobody() {
     });
 }
 
-/// A list is one call, however many pages it has: one use of the token, and one state. A count
-/// too.
+/// A list is one call, regardless of its number of pages. It consumes one use of the token and
+/// reads one consistent state.
 #[test]
 fn a_list_is_one_use_and_one_state() {
     run("http_secrets::a_list_is_one_use", async |scenario| {
@@ -377,7 +377,7 @@ fn a_list_is_one_use_and_one_state() {
         let mut rows = Rows::of(&cluster, root.expose()).await?;
         rows.ask(("POST", "sys/mounts/kv", r#"{"type":"kv"}"#, 204, ""))
             .await?;
-        // More than one page holds.
+        // More names than fit on one page.
         let names = 1_203;
         for index in 0..names {
             let path = format!("kv/n{index:04}");
@@ -410,7 +410,7 @@ fn a_list_is_one_use_and_one_state() {
     });
 }
 
-/// Who goes on behind the last name of a part sees them all, once, and in their order.
+/// Checks that paging with `after` returns every name once, in order.
 async fn in_parts(rows: &mut Rows, names: usize) -> Outcome<()> {
     let (mut seen, limit) = (Vec::new(), 500);
     loop {
@@ -433,7 +433,8 @@ async fn in_parts(rows: &mut Rows, names: usize) -> Outcome<()> {
     })
 }
 
-/// While one name after the other takes the place of the one before, every list holds one or two.
+/// A writer repeatedly creates a key and deletes the previous one. Every list must contain one or
+/// two of them.
 async fn one_state(
     cluster: &tenure_tests::server_cluster::ServerCluster,
     rows: &mut Rows,

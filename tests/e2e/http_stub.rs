@@ -1,12 +1,12 @@
-//! Other systems that speak HTTP/1.1, as tests play them: one request a connection.
+//! A minimal HTTP/1.1 server for faking external services. It serves one request per connection.
 
 use tenure_tests::server_cluster::Outcome;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::text;
 
-/// Reads a request, and sends what `answer` makes of its head and its body: a status line's end, such as
-/// `200 OK`, and a body.
+/// Reads a request and passes its head and body to `handler`, which returns a status such as `200
+/// OK` and a body.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     answer: impl FnOnce(&str, &str) -> Outcome<(&'static str, String)>,
@@ -26,7 +26,7 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
             }
         }
         if read == 0 {
-            return Err("a cut request".into());
+            return Err("truncated request".into());
         }
     };
     let (status, body) = answer(&head, &body)?;

@@ -1,5 +1,5 @@
-//! What programs out there look for in refusals, and where they are sent when they put a slash too many
-//! into a path. The phrases are an interface: they must come through every node, letter by letter.
+//! The error phrases that Vault's clients match, and redirects for paths with a doubled slash. The
+//! phrases are part of the API, and every node must return them exactly.
 
 use serde_json::json;
 use tenure_tests::server_cluster::{Outcome, ServerOptions};
@@ -8,7 +8,7 @@ use crate::http_client::Http;
 use crate::http_rows::Rows;
 use crate::{ensure, run};
 
-/// Verb, path, body, status, phrase.
+/// Method, path, body, expected status and expected phrase.
 type Refusal<'a> = (&'a str, &'a str, &'a str, u16, &'a str);
 
 async fn refused(rows: &mut Rows, refusals: &[Refusal<'_>]) -> Outcome<()> {
@@ -148,8 +148,8 @@ fn refusals_begin_with_the_words_that_clients_look_for() {
             ],
         )
         .await?;
-        // Who has no right to look is told what strangers are told, and then which right it would be: the
-        // same for what is there and for what isn't.
+        // An unauthorized caller gets the generic denial followed by the missing permission,
+        // whether or not the path exists.
         rows.with(&token);
         for (verb, path, body, right) in [
             ("GET", "sys/mounts/nope", "", "read on sys/mounts/nope"),
@@ -170,8 +170,8 @@ fn refusals_begin_with_the_words_that_clients_look_for() {
     });
 }
 
-/// A slash too many: sent to the right path, for reads and for writes, whoever asks; nothing is served
-/// or counted under the wrong one.
+/// A path with a doubled slash is redirected for any method and caller. Nothing is served or
+/// counted under the original path.
 #[test]
 fn a_slash_too_many_is_sent_to_the_right_path() {
     run("http_words::a_slash_too_many", async |scenario| {
@@ -197,7 +197,7 @@ fn a_slash_too_many_is_sent_to_the_right_path() {
                 format!("{target}: {sent:?}")
             })?;
         }
-        // Nothing was written by the first of them.
+        // The redirected POST wrote nothing.
         http.ask("GET", "one/a", "").await?.must_be(404)?;
         http.send("GET", "//example.org/v1/one/a", "", "")
             .await?

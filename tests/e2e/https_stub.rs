@@ -1,4 +1,4 @@
-//! Other systems that speak HTTPS, as tests play them.
+//! An HTTPS server for faking external services.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -15,16 +15,17 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{http_stub, text};
 
-/// A system that answers each request by a function of its head and its body: a status such as `200 OK`, and JSON.
+/// A server that passes each request's head and body to a handler, which returns a status such as
+/// `200 OK` and a JSON body.
 pub struct HttpsStub {
-    /// Where it is.
+    /// The listen address.
     pub address: SocketAddr,
     away: Arc<AtomicBool>,
     step: Arc<Mutex<Arc<Barrier>>>,
 }
 
 impl HttpsStub {
-    /// Listens on an address of loopback, with a certificate of this authority.
+    /// Listens on a loopback address, with a certificate from `authority`.
     pub async fn start(
         authority: &Authority,
         dir: &Path,
@@ -73,19 +74,19 @@ impl HttpsStub {
         })
     }
 
-    /// From now on it hangs up, or doesn't any more.
+    /// While set, the server closes every connection immediately.
     pub fn set_away(&self, away: bool) {
         self.away.store(away, Ordering::Relaxed);
     }
 
-    /// From now on it answers so many requests at a time: each waits for the others.
+    /// Holds each request until `requests` of them have arrived, then responds to all of them.
     pub fn answer_together(&self, requests: usize) {
         let mut step = self.step.lock().unwrap_or_else(PoisonError::into_inner);
         *step = Arc::new(Barrier::new(requests));
     }
 }
 
-/// A header of a request.
+/// Returns the value of a request header, or an empty string.
 pub fn header<'h>(head: &'h str, name: &str) -> &'h str {
     let mut lines = head.lines().filter_map(|line| line.split_once(": "));
     let found = lines.find(|(header, _)| header.eq_ignore_ascii_case(name));

@@ -1,4 +1,5 @@
-//! Bad input to every RPC: a clear status with our details, nothing changed, no panic.
+//! Invalid input to every RPC must return a clear status with Tenure's error details, change
+//! nothing, and cause no panic.
 
 use prost::Message;
 use tenure_client::Secret;
@@ -12,9 +13,8 @@ use crate::{ensure, make, raw, run, seconds, start, text, wish};
 
 const TOKENS: &str = "/tenure.v1.TokenService/";
 
-/// Methods that change or end the node itself when they are carried out; their empty message
-/// is a good one.
-/// (An open node takes any share, and does nothing.)
+/// Methods for which an empty message is valid. Some would change or stop the node if called. An
+/// unsealed node accepts any `Unseal` request and does nothing.
 const WITHOUT_INPUT: [&str; 43] = [
     "ListAuditDevices",
     "ReadAuditedHeaders",
@@ -61,8 +61,8 @@ const WITHOUT_INPUT: [&str; 43] = [
     "ListVersions",
 ];
 
-/// It found, before it was ever green: messages that don't decode were answered as INTERNAL
-/// without details, and the least ttl of a join token made the active node panic.
+/// Covers undecodable messages, which must not be reported as INTERNAL, and extreme join token
+/// TTLs.
 #[test]
 fn bad_input_changes_nothing() {
     run("input::bad_input_changes_nothing", async |scenario| {
@@ -108,7 +108,7 @@ async fn tokens(cluster: &ServerCluster) -> Outcome<Vec<String>> {
     Ok(all)
 }
 
-/// What was answered wrongly. All of it is shown, not the first alone.
+/// Collects failed checks, so that the test reports all of them.
 #[derive(Default)]
 struct Faults(Vec<String>);
 
@@ -124,11 +124,11 @@ impl Faults {
     }
 }
 
-/// A refusal of bad input: a code that says whose fault it is, and our details.
+/// Checks that bad input was rejected with a client error code and Tenure's error details.
 fn refusal(what: &str, answer: Result<impl Sized, Status>) -> Outcome<Code> {
     let status = answer
         .err()
-        .ok_or_else(|| format!("{what}: was carried out"))?;
+        .ok_or_else(|| format!("{what}: unexpectedly succeeded"))?;
     let (reason, applied) = raw::details(&status).map_err(|why| format!("{what}: {why}"))?;
     let fits = matches!(
         status.code(),
@@ -155,7 +155,7 @@ fn refusal(what: &str, answer: Result<impl Sized, Status>) -> Outcome<Code> {
     Ok(status.code())
 }
 
-/// Bytes that are no message, messages that are too large, methods that don't exist.
+/// Sends undecodable messages, oversized messages and calls to unknown methods.
 async fn malformed(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
@@ -166,11 +166,11 @@ async fn malformed(cluster: &ServerCluster, index: usize, faults: &mut Faults) -
                 "garbage",
                 b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff".to_vec(),
             ),
-            ("a cut message", vec![0x0a, 0x7f, b'x']),
+            ("a truncated message", vec![0x0a, 0x7f, b'x']),
             ("a text that isn't UTF-8", vec![0x0a, 2, 0xc3, 0x28]),
             ("a huge message", vec![0x0a; 5 << 20]),
         ] {
-            // Messages without fields skip what they don't know.
+            // A message without that field skips it as unknown.
             if what == "a text that isn't UTF-8" && !TEXT_FIRST.contains(&name) {
                 continue;
             }
@@ -188,7 +188,7 @@ async fn malformed(cluster: &ServerCluster, index: usize, faults: &mut Faults) -
         "/x/y",
     ] {
         let answer = raw::call(&channel, path, Vec::new(), Some(root.expose())).await;
-        // gRPC's own answer: there is no method of ours that could say more.
+        // The gRPC layer returns this status, so it has no Tenure error details.
         let code = answer.err().map(|status| status.code());
         faults.note(ensure(code == Some(Code::Unimplemented), || {
             format!("{path}: {code:?}")
@@ -197,7 +197,7 @@ async fn malformed(cluster: &ServerCluster, index: usize, faults: &mut Faults) -
     Ok(())
 }
 
-/// Methods whose first field is a text.
+/// Methods whose first field is a string.
 const TEXT_FIRST: [&str; 19] = [
     "Watch",
     "WriteTokenRole",
@@ -220,7 +220,7 @@ const TEXT_FIRST: [&str; 19] = [
     "RevokeAccessor",
 ];
 
-/// Every field of the calls on leases at its worst.
+/// Sends extreme values in every field of the lease calls.
 async fn leases(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> Outcome<()> {
     let root = cluster.root_at(index)?;
     let good = || GrantLeaseRequest {
@@ -283,18 +283,18 @@ async fn leases(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> O
     Ok(())
 }
 
-/// As [`refusal`], through the SDK.
+/// Like [`check_rejected`], for an SDK call.
 fn lease_refusal(what: &str, answer: Result<impl Sized, tenure_client::Error>) -> Outcome<()> {
     let error = answer
         .err()
-        .ok_or_else(|| format!("{what}: was carried out"))?;
+        .ok_or_else(|| format!("{what}: unexpectedly succeeded"))?;
     let fits = matches!(error.code(), Code::InvalidArgument | Code::NotFound);
     ensure(fits && error.reason().is_some(), || {
         format!("{what}: {error}")
     })
 }
 
-/// Every field of CreateToken at its worst.
+/// Sends extreme values in every field of `CreateToken`.
 async fn requests(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
@@ -314,14 +314,14 @@ async fn requests(cluster: &ServerCluster, index: usize, faults: &mut Faults) ->
             },
         ),
         (
-            "the least ttl",
+            "the minimum ttl",
             CreateTokenRequest {
                 ttl: seconds(i64::MIN),
                 ..good()
             },
         ),
         (
-            "the greatest ttl",
+            "the maximum ttl",
             CreateTokenRequest {
                 ttl: seconds(i64::MAX),
                 ..good()
@@ -356,7 +356,7 @@ async fn requests(cluster: &ServerCluster, index: usize, faults: &mut Faults) ->
             },
         ),
         (
-            "no use",
+            "zero uses",
             CreateTokenRequest {
                 num_uses: Some(0),
                 ..good()
@@ -433,7 +433,7 @@ async fn requests(cluster: &ServerCluster, index: usize, faults: &mut Faults) ->
             },
         ),
         (
-            "a huge note",
+            "a huge metadata value",
             CreateTokenRequest {
                 meta: meta("k", &long),
                 ..good()
@@ -461,7 +461,7 @@ async fn requests(cluster: &ServerCluster, index: usize, faults: &mut Faults) ->
             },
         ),
         (
-            "many notes",
+            "many metadata entries",
             CreateTokenRequest {
                 meta: many,
                 ..good()
@@ -542,7 +542,7 @@ fn numbered(count: usize) -> Vec<String> {
         .collect()
 }
 
-/// Texts that no token, accessor, increment, page, address or member is.
+/// Sends invalid tokens, accessors, increments, page tokens, addresses and member names.
 async fn messages(
     cluster: &ServerCluster,
     index: usize,
@@ -556,7 +556,7 @@ async fn messages(
         raw::call(&channel, &path, bytes, Some(root.expose())).await
     };
     for (what, token) in texts() {
-        // All of these have one field of text, with the number one.
+        // Each of these requests has a string as field 1.
         let bytes = LookupTokenRequest {
             token: token.clone(),
         }
@@ -571,7 +571,7 @@ async fn messages(
             let answer = call(format!("{TOKENS}{name}"), bytes.clone()).await;
             faults.note(refusal(&format!("{name}: {what}"), answer));
         }
-        // What isn't there is revoked already; what can't be may be refused.
+        // Revoking an unknown token succeeds, but a malformed one may be rejected.
         for name in ["RevokeToken", "RevokeAccessor"] {
             if let Err(status) = call(format!("{TOKENS}{name}"), bytes.clone()).await {
                 faults.note(refusal(&format!("{name}: {what}"), Err::<(), _>(status)));
@@ -646,7 +646,7 @@ fn texts() -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Tokens in the metadata that can't be good: one answer for all of them.
+/// Checks that all invalid tokens in the request metadata produce the same error.
 async fn strange_tokens(cluster: &ServerCluster, index: usize, faults: &mut Faults) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let mut first: Option<(Code, String, String)> = None;
@@ -685,7 +685,7 @@ async fn strange_tokens(cluster: &ServerCluster, index: usize, faults: &mut Faul
             }));
             let first = first.get_or_insert_with(|| told.clone());
             faults.note(ensure(*first == told, || {
-                format!("told apart: {first:?}, {told:?}")
+                format!("errors are distinguishable: {first:?}, {told:?}")
             }));
         }
     }

@@ -1,4 +1,4 @@
-//! A joining node replays the log from its start, where the keyring from before a rekey is.
+//! A joining node replays the log from the start, so it first sees the keyring from before a rekey.
 
 use std::time::Duration;
 

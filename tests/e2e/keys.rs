@@ -1,4 +1,4 @@
-//! The keys of a running cluster: rotated, made anew, and what a quorum makes with its shares.
+//! Barrier key rotation, rekeying and root token generation in a running cluster.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tenure_tests::server_cluster::{Keys, Outcome, ServerCluster, ServerOptions, 
 use crate::http_client::Http;
 use crate::{ALL, ensure, make, others, run, start, text, three, wish};
 
-/// What a cluster under load does within so long.
+/// The timeout for operations on a cluster under load.
 const LATE: Duration = Duration::from_secs(40);
 
 fn refused<T>(what: &str, answer: Result<T, Error>, wanted: Code) -> Outcome<()> {
@@ -27,7 +27,7 @@ fn plan(shares: u32, threshold: u32, require_verification: bool) -> StartRekeyRe
     }
 }
 
-/// Makes the shares anew, and gives them.
+/// Rekeys the cluster and returns the new keys.
 pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) -> Outcome<Keys> {
     let root = RekeyTarget::Root;
     let begun = client.start_rekey(plan(shares, threshold, false)).await;
@@ -44,19 +44,18 @@ pub async fn rekey(client: &Client, keys: &Keys, shares: u32, threshold: u32) ->
             });
         }
     }
-    Err("the quorum completed nothing".into())
+    Err("a quorum of shares did not complete the rekey".into())
 }
 
 async fn term(client: &Client) -> Outcome<u32> {
     Ok(client.key_status().await.map_err(text)?.term)
 }
 
-/// The barrier key is rotated while clients write; a standby is paused over two rotations and a
-/// rekey, another one is killed over a rotation. Both serve all that was written since, the
-/// killed one after the new shares opened it and the old ones didn't.
+/// The barrier key is rotated under load. One standby is paused through two rotations and a rekey,
+/// and another is down for a rotation. Both then serve everything written since. The restarted one
+/// unseals only with the new shares.
 ///
-/// Planted bug: a standby that keeps its keys when apply tells of new ones (it answers STORAGE
-/// for what it can't open). Caught.
+/// Fails if a standby keeps its old keys when it applies a key change.
 #[test]
 fn standbys_follow_rotations_and_rekeys() {
     run(
@@ -86,7 +85,7 @@ fn standbys_follow_rotations_and_rekeys() {
             cluster.node_mut(paused)?.process()?.resume();
             cluster.node(paused)?.accepts(&since).await?;
             cluster.node(paused)?.accepts(&before).await?;
-            scenario.say("the paused one followed");
+            scenario.say("the paused node followed the key changes");
 
             cluster.node_mut(killed)?.kill();
             let client = cluster.client_of(&[active, paused])?;
@@ -111,7 +110,7 @@ fn standbys_follow_rotations_and_rekeys() {
     );
 }
 
-/// Old shares, as many as were needed, open nothing.
+/// Checks that a quorum of old shares does not unseal the node.
 async fn old_shares_are_refused(cluster: &ServerCluster, index: usize, old: &Keys) -> Outcome<()> {
     let refusal = open_nothing(cluster, index, old.quorum()).await?;
     ensure(refusal == Some(Code::InvalidArgument), || {
@@ -119,7 +118,7 @@ async fn old_shares_are_refused(cluster: &ServerCluster, index: usize, old: &Key
     })
 }
 
-/// Gives shares that open nothing. How one of them was refused, if one was.
+/// Submits shares that must not unseal the node. Returns the last error code, if any.
 async fn open_nothing(
     cluster: &ServerCluster,
     index: usize,
@@ -129,7 +128,7 @@ async fn open_nothing(
     let mut last = None;
     for share in shares {
         match client.unseal(share).await {
-            Ok(status) => ensure(status.sealed, || "old shares opened a node".into())?,
+            Ok(status) => ensure(status.sealed, || "old shares unsealed a node".into())?,
             Err(error) => last = Some(error.code()),
         }
     }
@@ -137,8 +136,8 @@ async fn open_nothing(
     Ok(last)
 }
 
-/// The shares are made anew, everything is killed at once: the new shares open all nodes, the old
-/// ones none, and a new node joins by the new ones.
+/// After a rekey, all nodes are killed at once. Only the new shares unseal them, and a new node
+/// joins with the new shares.
 #[test]
 fn new_shares_open_what_was_killed() {
     run("keys::new_shares_open_what_was_killed", async |scenario| {
@@ -158,8 +157,8 @@ fn new_shares_open_what_was_killed() {
         for index in ALL {
             old_shares_are_refused(&cluster, index, &old).await?;
             let mixed = [&old.shares[..1], &new.shares[1..3]].concat();
-            // Without a quorum a node can't tell an old share from a newer one than it knows of: it
-            // keeps it apart from those that are right.
+            // Without a Raft quorum, a node cannot tell an old share from one that is newer than
+            // its state. It stores such a share separately from the known valid ones.
             open_nothing(&cluster, index, &mixed).await?;
         }
         cluster.unseal_all().await?;
@@ -167,16 +166,16 @@ fn new_shares_open_what_was_killed() {
         for node in &cluster.nodes {
             node.accepts(&token).await?;
         }
-        scenario.say("the new shares opened all of them");
+        scenario.say("the new shares unsealed every node");
         let fourth = cluster.add_node().await?;
         cluster.unseal(fourth).await?;
         cluster.node(fourth)?.accepts(&token).await
     });
 }
 
-/// A node alone is killed right after the answer to a rekey, when the end of its log need not be
-/// applied yet: the old shares don't open it, the new ones do. The call that made the shares may
-/// be repeated by who gave its share, and by nobody who has only the nonce.
+/// A single node is killed right after acknowledging a rekey, possibly before it has applied the
+/// end of its log. Only the new shares unseal it. The call that completed the rekey can be repeated
+/// with the same share, but not with the nonce alone.
 #[test]
 fn a_lone_node_forgets_no_rekey() {
     run("keys::a_lone_node_forgets_no_rekey", async |scenario| {
@@ -190,7 +189,7 @@ fn a_lone_node_forgets_no_rekey() {
             for share in old.quorum() {
                 made = client.update_rekey(target, &begun.nonce, share).await.ok();
             }
-            let made = made.filter(|answer| answer.complete).ok_or("not made")?;
+            let made = made.filter(|answer| answer.complete).ok_or("the rekey did not complete")?;
             if round == 0 {
                 let [first, .., last] = old.quorum() else {
                     return Err("no quorum".into());
@@ -215,8 +214,8 @@ fn a_lone_node_forgets_no_rekey() {
     });
 }
 
-/// New shares that must be proven: until then the old ones hold, wrong ones prove nothing, and
-/// the proof can begin again.
+/// With verification required, the old shares stay in effect until the new ones are verified. Wrong
+/// shares do not count, and verification can be restarted.
 #[test]
 fn new_shares_count_once_they_are_proven() {
     run(
@@ -265,13 +264,13 @@ fn new_shares_count_once_they_are_proven() {
                 format!("{reset:?}")
             })?;
             let stale = prove(&proof.nonce, &new.shares[1]).await;
-            refused("the nonce of before", stale, Code::InvalidArgument)?;
+            refused("the previous nonce", stale, Code::InvalidArgument)?;
             let wrong = prove(&reset.nonce, &old.shares[0]).await;
-            refused("an old share as a proof", wrong, Code::InvalidArgument)?;
+            refused("an old share for verification", wrong, Code::InvalidArgument)?;
             let one = prove(&reset.nonce, &new.shares[1]).await.map_err(text)?;
-            ensure(!one.complete, || "one share proves all".into())?;
+            ensure(!one.complete, || "one share completed verification".into())?;
 
-            // They aren't in force.
+            // The new shares are not in effect yet.
             cluster.node_mut(0)?.kill();
             cluster.restart(0).await?;
             cluster.unseal(0).await?;
@@ -279,7 +278,7 @@ fn new_shares_count_once_they_are_proven() {
             let gone = client
                 .verify_rekey(target, &reset.nonce, &new.shares[0])
                 .await;
-            refused("the attempt of before", gone, Code::FailedPrecondition)?;
+            refused("the attempt from before the restart", gone, Code::FailedPrecondition)?;
 
             let begun = client.start_rekey(plan(3, 2, true)).await.map_err(text)?;
             let mut new = None;
@@ -305,15 +304,15 @@ fn new_shares_count_once_they_are_proven() {
     );
 }
 
-/// The token that an answer hides.
+/// Decodes a root token with its one-time password.
 fn decode(encoded: &str, otp: &str) -> Outcome<Secret> {
     let bytes = STANDARD_NO_PAD.decode(encoded).map_err(text)?;
     let token = bytes.iter().zip(otp.bytes()).map(|(a, b)| a ^ b).collect();
     Ok(Secret::new(String::from_utf8(token).map_err(text)?))
 }
 
-/// A quorum makes a root token through a standby. The active node is killed in the middle of an
-/// attempt: it is gone, and begins anew with the next one.
+/// A quorum generates a root token through a standby. An attempt is lost when the active node is
+/// killed, and a new one works on the next active node.
 #[test]
 fn a_root_token_is_made_through_a_standby() {
     run(
@@ -346,11 +345,11 @@ fn a_root_token_is_made_through_a_standby() {
                 .update_generate_root(&status.nonce, &keys.shares[1])
                 .await;
             refused(
-                "the attempt of the killed one",
+                "the killed node's attempt",
                 gone,
                 Code::FailedPrecondition,
             )?;
-            scenario.say("the attempt went with its node");
+            scenario.say("the attempt was lost with its node");
 
             let standby = others(active).into_iter().find(|index| *index != next);
             let client = cluster.root_at(standby.ok_or("no standby")?)?;
@@ -392,8 +391,8 @@ fn a_root_token_is_made_through_a_standby() {
     );
 }
 
-/// New shares wait for their proof: strangers see neither nonce and can't begin the proof again; a
-/// token that may needs none to give it all up.
+/// During verification, unauthenticated clients see neither nonce and cannot restart or cancel it.
+/// An authorized token can cancel without a nonce.
 async fn proofs_are_hidden_too(
     anyone: &Client,
     root: &Client,
@@ -413,19 +412,19 @@ async fn proofs_are_hidden_too(
     let shown = [status.nonce, status.verification_nonce, proof.nonce];
     ensure(shown.iter().all(String::is_empty), || format!("{shown:?}"))?;
     refused(
-        "another's proof begun again",
+        "restarting another client's verification",
         anyone.reset_rekey_verification(target, "").await,
         Code::InvalidArgument,
     )?;
     refused(
-        "another's rekey given up",
+        "cancelling another client's rekey",
         anyone.cancel_rekey(target, "").await,
         Code::InvalidArgument,
     )?;
     root.cancel_rekey(target, "").await.map_err(text)
 }
 
-/// A key is rotated when it is so old by cluster time, once each time; all nodes follow.
+/// The barrier key is rotated once per interval of cluster time, and all nodes follow.
 #[test]
 fn a_barrier_key_is_rotated_when_it_is_old() {
     run(
@@ -471,7 +470,7 @@ fn a_barrier_key_is_rotated_when_it_is_old() {
                 for index in ALL {
                     cluster.node(index)?.accepts(&root).await?;
                 }
-                // Another active node goes on.
+                // The next active node continues the schedule.
                 client.step_down().await.map_err(text)?;
                 cluster.wait_active().await?;
             }
@@ -480,8 +479,8 @@ fn a_barrier_key_is_rotated_when_it_is_old() {
     );
 }
 
-/// Without a token nobody begins anything, unless the listener says so; then an attempt is
-/// cancelled by its nonce, which strangers don't see, or with a token that may.
+/// Rekey and generate-root need a token unless the listener allows unauthenticated access. In that
+/// case, cancelling requires an authorized token or the nonce, which other clients cannot see.
 #[test]
 fn open_calls_are_open_where_the_listener_says_so() {
     run(
@@ -531,7 +530,8 @@ fn open_calls_are_open_where_the_listener_says_so() {
             refused("rotate", anyone.rotate().await, Code::Unauthenticated)?;
             let begun = anyone.start_generate_root("").await.map_err(text)?;
             let nonce = begun.status.ok_or("no status")?.nonce;
-            // Strangers are in the same place as who began it, and learn nothing that helps them.
+            // Other unauthenticated clients look the same as the initiator, so they must not learn
+            // the nonce.
             for nonce in ["00", ""] {
                 let wrong = anyone.cancel_generate_root(nonce).await;
                 refused("cancel with another nonce", wrong, Code::InvalidArgument)?;
@@ -557,7 +557,7 @@ fn open_calls_are_open_where_the_listener_says_so() {
                 .accepts(&decode(&encoded, &begun.otp)?)
                 .await?;
 
-            // A token that may not is as good as none.
+            // An invalid token is treated as no token.
             let strange = open.node(0)?.client_of(&Secret::new("hvs.none"));
             let begun = strange.start_rekey(plan(1, 1, true)).await.map_err(text)?;
             proofs_are_hidden_too(&anyone, &root, &keys, &begun.nonce).await?;

@@ -1,4 +1,4 @@
-//! The kubernetes login on real nodes, at a cluster that is played here: its API reviews tokens.
+//! The Kubernetes auth method on real nodes, against a fake TokenReview API.
 
 use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +18,8 @@ use crate::{ensure, recipes, run, start, text, three};
 const LOGIN: &str = "auth/kubernetes/login";
 const CONFIG: &str = "auth/kubernetes/config";
 
-/// The API of a cluster. It knows the tokens of pods by their signature, and lets who shows this one review them.
+/// A fake Kubernetes API. It recognizes pod tokens by their signature, and requires the `reviewer`
+/// token for reviews.
 pub struct Api {
     stub: HttpsStub,
     reviewer: Arc<Mutex<String>>,
@@ -47,7 +48,7 @@ impl Api {
     }
 }
 
-/// As the Kubernetes API answers.
+/// Responds like the Kubernetes API.
 fn answer(head: &str, body: &str, reviewer: &str) -> (&'static str, Value) {
     let status = |code: u32, reason: &str| json!({ "kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code });
     if !head.starts_with("POST /apis/authentication.k8s.io/v1/tokenreviews ") {
@@ -79,7 +80,7 @@ fn answer(head: &str, body: &str, reviewer: &str) -> (&'static str, Value) {
     ("201 Created", review)
 }
 
-/// The token of a pod, which the cluster knows unless its signature is another one.
+/// Returns a pod's service account token. The fake API accepts it unless its signature is changed.
 pub fn token_of(namespace: &str, name: &str) -> String {
     let claims = json!({
         "aud": ["https://kubernetes.default.svc.cluster.local"],
@@ -100,16 +101,17 @@ pub fn token_of(namespace: &str, name: &str) -> String {
     )
 }
 
-/// Puts `{dir}` where Kubernetes mounts the service account of a pod, for this process alone.
+/// A script that links `{dir}` to the service account path of a pod, in the process's own mount
+/// namespace.
 const AS_POD: &str = "mount -t tmpfs none /var/run && mkdir -p /var/run/secrets/kubernetes.io \
     && ln -s {dir} /var/run/secrets/kubernetes.io/serviceaccount && exec \"$0\" \"$@\"";
 
-/// semantics: "kubernetes".
+/// See "kubernetes" in docs/semantics.md.
 #[test]
 fn nodes_in_pods_need_no_credentials() {
     let name = "kubernetes::nodes_in_pods";
     if !may_make_networks() {
-        return say_skipped(name, "mounts of a process's own need root");
+        return say_skipped(name, "private mount namespaces need root");
     }
     run(name, async |scenario| {
         let pod = scenario.dir().join("serviceaccount");
@@ -149,7 +151,8 @@ fn nodes_in_pods_need_no_credentials() {
             format!("{unknown:?} {other:?}")
         })?;
 
-        // The cluster replaces the token of the pod: the old one ends, and nobody who logs in is to blame.
+        // Kubernetes rotates the reviewer token. Logins with the old one fail with 503, because the
+        // client is not at fault.
         api.replace_reviewer("reviewer-2");
         log_in(&orders).await?.must_be(503)?;
         fs::write(pod.join("token"), "reviewer-2\n").map_err(text)?;
@@ -168,7 +171,7 @@ fn the_recipe_for_kubernetes_works() {
         async |scenario| {
             let cluster = three(scenario).await?;
             let api = Api::start(&cluster, scenario).await?;
-            // These nodes are in no pod, so they are told what one would have.
+            // These nodes do not run in a pod, so configure what a pod would provide.
             let (at, ca) = (json!(api.url()), json!(cluster.authority.pem()));
             let config = r#""kubernetes_host": "https://kubernetes.default.svc""#;
             let own = format!(
@@ -184,7 +187,7 @@ fn the_recipe_for_kubernetes_works() {
             let password = known.get("password").map(String::as_str);
             ensure(password == Some("s3cr3t"), || format!("{password:?}"))?;
 
-            // What the page says of the command line.
+            // Check the guide's CLI command.
             let mut pod = Shell::of(&cluster, 0, scenario.dir())?;
             pod.token.clear();
             let words = ["login", "-method=kubernetes", "role=shop"];

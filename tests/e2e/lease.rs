@@ -1,5 +1,5 @@
-//! Leases through the whole cluster: any node serves them, they end on time or at once, and a
-//! change of leader neither loses nor revives one.
+//! Leases in a cluster. Any node serves them, they expire on time, revocation is immediate, and a
+//! leader change neither loses nor revives one.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use tokio::time::Instant;
 
 use crate::{ensure, make, run, seconds, start, text, three, wish};
 
-/// How long the leases live that outlive an active node: longer than the next one needs to begin on
-/// the slowest machine, for they are looked at before their time, too.
+/// The TTL of leases that must outlive a failover. The test checks them before they expire, so it
+/// exceeds the failover time on the slowest machine.
 const OUTLIVES: i64 = 25;
-/// Expiry is acted on within so long of its time.
+/// The maximum delay between expiry and cleanup.
 const LATE: Duration = Duration::from_secs(1);
-/// And within so long of the moment at which there is an active node again.
+/// The maximum delay between a node becoming active and cleanup.
 const AFTER_FAILOVER: Duration = Duration::from_secs(5);
 
 fn lease(path: &str, ttl: i64) -> GrantLeaseRequest {
@@ -32,10 +32,10 @@ async fn granted(client: &Client, path: &str, ttl: i64) -> Outcome<String> {
     granted.map(|granted| granted.lease_id).map_err(text)
 }
 
-/// The lease is over, for everyone: the one answer that says so.
+/// Checks for `LEASE_NOT_FOUND`, the only error for an expired, revoked or inaccessible lease.
 fn over<T>(answer: Result<T, Error>) -> Outcome<()> {
     match answer {
-        Ok(_) => Err("the lease is shown".into()),
+        Ok(_) => Err("the lease is still returned".into()),
         Err(error) if error.reason() == Some("LEASE_NOT_FOUND") => Ok(()),
         Err(error) => Err(error.to_string()),
     }
@@ -51,7 +51,7 @@ async fn over_on_all(cluster: &ServerCluster, ids: &[String]) -> Outcome<()> {
     Ok(())
 }
 
-/// Grant, look up, renew, list, count and revoke, each through another node.
+/// Grants, looks up, renews, lists, counts and revokes leases through different nodes.
 #[test]
 fn leases_through_every_node() {
     run("lease::leases_through_every_node", async |scenario| {
@@ -85,7 +85,7 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
         )?;
         let shown = cluster.root_at(index)?.lookup_lease(&id).await;
         ensure(shown.map_err(text)?.payload.is_none(), || {
-            "root is shown the payload".into()
+            "the payload was returned to root".into()
         })?;
     }
     over(stranger.lookup_lease(&id).await)?;
@@ -118,12 +118,12 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
 
     elsewhere.revoke_lease(&id).await.map_err(text)?;
     over_on_all(cluster, std::slice::from_ref(&id)).await?;
-    // The owner's end is the lease's.
+    // Revoking the owner revokes its leases.
     root.revoke_token(&owner).await.map_err(text)?;
     over_on_all(cluster, &[second]).await
 }
 
-/// One commit ends all leases under a prefix, on every node; later ones live.
+/// One commit revokes all leases under a prefix, on every node. Later leases are unaffected.
 #[test]
 fn a_prefix_is_revoked_at_once() {
     run("lease::a_prefix_is_revoked_at_once", async |scenario| {
@@ -161,8 +161,8 @@ fn a_prefix_is_revoked_at_once() {
     });
 }
 
-/// Leases end at their time, not before, on every node, a renewed one at its new time; what
-/// is left of them is cleared away within a second.
+/// Leases expire on time on every node, and renewed ones at their new time. Their records are
+/// cleaned up within a second.
 #[test]
 fn expiry_is_on_time() {
     run("lease::expiry_is_on_time", async |scenario| {
@@ -184,22 +184,22 @@ fn expiry_is_on_time() {
         root.renew_lease(&shortened, by).await.map_err(text)?;
         ids.push(shortened);
         let granted_by = began.elapsed();
-        // All live until the first of them may end.
+        // No lease may expire before its TTL.
         while began.elapsed() < Duration::from_millis(1_500) {
             for index in 0..3 {
                 let id = &ids[0];
                 let found = cluster.root_at(index)?.lookup_lease(id).await;
-                found.map_err(|error| format!("ended early: {error}"))?;
+                found.map_err(|error| format!("expired early: {error}"))?;
             }
         }
         let due = Duration::from_secs(3) + granted_by;
         let wait = (due + Duration::from_millis(100)).saturating_sub(began.elapsed());
         tokio::time::sleep(wait).await;
-        // Refused at use, on every node, whatever is cleared away by now.
+        // Every node rejects them, whether or not cleanup has run.
         over_on_all(&cluster, &ids).await?;
         let cleared = cleared(&mut cluster, active, ids.len() as u64).await?;
         scenario.say(format!(
-            "{} cleared away, {} ms late at most",
+            "{} leases cleaned up, at most {} ms late",
             ids.len(),
             cleared
         ));
@@ -210,11 +210,11 @@ fn expiry_is_on_time() {
     });
 }
 
-/// Waits until the log of a node says that so many leases were cleared away, and gives how
-/// late the latest of them was, in ms.
+/// Waits until a node's log reports the cleanup of `leases` leases. Returns the longest delay in
+/// milliseconds.
 async fn cleared(cluster: &mut ServerCluster, node: usize, leases: u64) -> Outcome<u64> {
     let log = cluster.node_mut(node)?.process()?.stderr().to_owned();
-    until("leases are cleared away", SOON, async || {
+    until("the leases are cleaned up", SOON, async || {
         let text = std::fs::read_to_string(&log).map_err(text)?;
         let (mut found, mut late) = (0, 0);
         for line in text.lines().filter(|line| line.contains("clearing away")) {
@@ -227,7 +227,7 @@ async fn cleared(cluster: &mut ServerCluster, node: usize, leases: u64) -> Outco
     .await
 }
 
-/// A number of a log line, whatever the format of the log.
+/// Extracts a numeric field from a log line in any log format.
 fn field(line: &str, name: &str) -> Option<u64> {
     let rest = line.split_once(name)?.1;
     let digits: String = rest
@@ -238,8 +238,8 @@ fn field(line: &str, name: &str) -> Option<u64> {
     digits.parse().ok()
 }
 
-/// The active node dies; what was granted before ends at its time under the next one, what
-/// was renewed keeps its new time, and nothing else is lost.
+/// After the active node is killed, existing leases expire on time, renewed ones keep their new
+/// expiry, and nothing else is lost.
 #[test]
 fn expiry_across_a_killed_leader() {
     run("lease::expiry_across_a_killed_leader", async |scenario| {
@@ -271,11 +271,11 @@ fn expiry_across_a_killed_leader() {
             let root = cluster.root_at(index)?;
             for id in short.iter().take(1).chain([&of_owner]) {
                 let found = root.lookup_lease(id).await;
-                found.map_err(|error| format!("ended early, or looked at late: {error}"))?;
+                found.map_err(|error| format!("expired early, or checked too late: {error}"))?;
             }
         }
         ensure(began.elapsed() < due, || {
-            "too slow to see what lives before its time".into()
+            "the test ran too slowly to check the leases before their expiry".into()
         })?;
         let wait = (due + granted_by + LATE).saturating_sub(began.elapsed());
         tokio::time::sleep(wait).await;
@@ -297,8 +297,7 @@ fn expiry_across_a_killed_leader() {
     });
 }
 
-/// Leases end while no node can be active: the next one clears them away soon, though their
-/// time was over before it began.
+/// Leases expire while no node can be active. The next active node cleans them up promptly.
 #[test]
 fn what_ended_while_nobody_was_active_is_cleared_away() {
     run(
@@ -313,7 +312,7 @@ fn what_ended_while_nobody_was_active_is_cleared_away() {
                 short.push(granted(&root, &format!("short/{number}"), 2).await?);
             }
             let over_by = Instant::now() + Duration::from_millis(2_100);
-            // One dead and one asleep: no quorum.
+            // With one node dead and one paused, there is no quorum.
             let asleep = (active + 1) % 3;
             cluster.node_mut(asleep)?.process()?.pause();
             cluster.node_mut(active)?.kill();
@@ -324,7 +323,7 @@ fn what_ended_while_nobody_was_active_is_cleared_away() {
             let late_ms = cleared(&mut cluster, next, short.len() as u64).await?;
             let took = began.elapsed();
             scenario.say(format!(
-                "{} cleared away, {took:?} after it began, {late_ms} ms late",
+                "{} leases cleaned up {took:?} after activation, {late_ms} ms late",
                 short.len()
             ));
             ensure(took < AFTER_FAILOVER, || format!("after {took:?}"))?;
@@ -337,11 +336,10 @@ fn what_ended_while_nobody_was_active_is_cleared_away() {
     );
 }
 
-/// The same while no process runs: nothing in memory tells the next one of them. What lives on has
-/// the end that it had, not a new life.
+/// Leases expire while no process runs, so no in-memory state refers to them. The remaining leases
+/// keep their original expiry time.
 ///
-/// Planted bug: the expiration manager begins at the time at which it starts. Caught: nothing was
-/// cleared away.
+/// Fails if the expiration manager ignores entries that were due before it started.
 #[test]
 fn what_ended_while_no_node_ran_is_cleared_away() {
     run(
@@ -362,11 +360,11 @@ fn what_ended_while_no_node_ran_is_cleared_away() {
                 short.push(granted(&root, &format!("short/{number}"), 2).await?);
             }
             let over_by = Instant::now() + Duration::from_millis(2_100);
-            // Told to end, it leaves nothing of its log to be applied again.
+            // A clean shutdown leaves no log entries to replay.
             cluster.node_mut(0)?.process()?.terminate();
-            until("it ends", SOON, async || {
+            until("the process exits", SOON, async || {
                 let ended = cluster.node_mut(0)?.process()?.exited();
-                ended.ok_or_else(|| "it runs".to_owned())
+                ended.ok_or_else(|| "still running".to_owned())
             })
             .await?;
             tokio::time::sleep_until(over_by).await;

@@ -1,5 +1,5 @@
-//! `tenure login` and `tenure auth`: from an auth method that is enabled to a token that is in use, and what
-//! the other protocols say of it.
+//! `tenure auth` and `tenure login`: enabling an auth method, logging in and using the token,
+//! compared with HTTP and gRPC.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ fn people_log_in_at_the_command_line() {
             || own.to_string(),
         )?;
 
-        // Wrapped, it is another one's to open, once.
+        // Another client can unwrap a wrapped login, but only once.
         let wrapped = [&login[..], &["-no-store", "-wrap-ttl=5m", "-format=json"]].concat();
         let wrapped: Value =
             serde_json::from_str(&ann.good_with(&wrapped, "right")?).map_err(text)?;
@@ -83,7 +83,7 @@ fn people_log_in_at_the_command_line() {
         let opened = ann.good_with(&["unwrap", "-field=k", "-"], &token)?;
         ensure(opened == "v", || opened)?;
 
-        // The same over HTTP: one entity, and the envelope that clients know.
+        // An HTTP login returns the same entity, in Vault's response envelope.
         let mut http = Http::to(&cluster, 0, "").await?;
         let proof = r#"{"password":"right"}"#;
         let answer = http.ask("POST", "auth/people/login/ann", proof).await?;
@@ -113,7 +113,7 @@ fn people_log_in_at_the_command_line() {
             format!("{made:?}")
         })?;
 
-        // Its own service takes logins alone, whatever token is shown.
+        // The login RPC accepts only login paths, even with a root token.
         for path in ["people/users/ann", "token/create", "none/login/ann", ""] {
             let refused = root.login(path, b"{}").await;
             ensure(refused.is_err(), || format!("{path} is a login"))?;
@@ -121,9 +121,9 @@ fn people_log_in_at_the_command_line() {
         let token = Secret::new(answer.text("/auth/client_token")?);
         admin.good(&["auth", "tune", "-default-lease-ttl=1h", "people"])?;
         admin.good(&["auth", "move", "people", "staff"])?;
-        // Its tokens end with the move.
+        // Moving an auth method revokes its tokens.
         let ended = root.lookup_token(&token).await;
-        ensure(ended.is_err(), || "the token lives on".into())?;
+        ensure(ended.is_err(), || "the token is still valid".into())?;
         let moved = ann.run(&["token", "lookup"], "")?;
         ensure(moved.status.code() == Some(2), || format!("{moved:?}"))?;
         admin.good(&["auth", "disable", "staff"])?;

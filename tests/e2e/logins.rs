@@ -1,5 +1,5 @@
-//! Users with passwords, over HTTP and through standbys: their tokens, what ends them, and names that are
-//! locked because somebody guesses.
+//! The userpass auth method over HTTP and through standbys: tokens, their renewal and revocation,
+//! and user lockout.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, until};
 use crate::http_client::{Answer, Http};
 use crate::{ensure, run, three};
 
-/// How long a commit may take to come about by itself.
+/// The timeout for a background commit.
 const SOON: Duration = Duration::from_secs(30);
 const LOGIN: &str = "auth/people/login/Ann";
 
@@ -18,7 +18,7 @@ async fn log_in(http: &mut Http, path: &str, password: &str) -> Outcome<Answer> 
     http.with("").ask("POST", path, &proof).await
 }
 
-/// semantics: "userpass", "userpass renewal", "lockout".
+/// See "userpass", "userpass renewal" and "lockout" in docs/semantics.md.
 #[test]
 fn users_log_in_through_any_node() {
     run("logins::users_log_in", async |scenario| {
@@ -50,10 +50,10 @@ fn users_log_in_through_any_node() {
             .await?
             .must_be(200)?;
 
-        // A wrong password and a user who isn't there look the same.
+        // A wrong password and an unknown user get the same response.
         let wrong = log_in(&mut http, LOGIN, "wrong").await?.must_be(400)?;
         let nobody = log_in(&mut http, "auth/people/login/bob", "wrong").await?;
-        // Nor does a right password tell that it is right where it gives no token.
+        // So does a correct password from a disallowed address.
         let far = r#"{"password":"right","token_bound_cidrs":"192.0.2.0/24"}"#;
         must("POST", "auth/people/users/far", far).await?;
         let elsewhere = log_in(&mut http, "auth/people/login/far", "right").await?;
@@ -80,7 +80,7 @@ fn users_log_in_through_any_node() {
     });
 }
 
-/// semantics: "lockout".
+/// See "lockout" in docs/semantics.md.
 #[test]
 fn a_locked_name_stays_locked_when_the_active_node_changes() {
     run("logins::a_locked_name_stays_locked", async |scenario| {
@@ -92,7 +92,7 @@ fn a_locked_name_stays_locked_when_the_active_node_changes() {
         enabled.must_be(204)?;
         let (user, ann) = ("auth/people/users/ann", r#"{"password":"right"}"#);
         admin.ask("POST", user, ann).await?.must_be(204)?;
-        // Through any node: the active one counts.
+        // The active node counts failures through all nodes.
         for index in [0, 1, 2, 0, 1] {
             let mut http = Http::to(&cluster, index, "").await?;
             log_in(&mut http, LOGIN, "wrong").await?.must_be(400)?;
@@ -117,7 +117,7 @@ fn a_locked_name_stays_locked_when_the_active_node_changes() {
     });
 }
 
-/// semantics: "lockout", "locked users". The shapes are those of OpenBao 2.7.2.
+/// See "lockout" and "locked users" in docs/semantics.md. The response formats match OpenBao 2.7.2.
 #[test]
 fn locked_users_are_listed_and_unlocked_through_any_node() {
     run("logins::locked_users", async |scenario| {
@@ -165,7 +165,7 @@ fn locked_users_are_listed_and_unlocked_through_any_node() {
         };
         let ann = json!({ "mount_accessor": accessor, "counts": 1, "alias_identifiers": ["ann"] });
         let ann = list(1, json!([ann]));
-        // Nobody waits for the commit of a lock.
+        // The lock is committed in the background, so poll for it.
         for index in 0..3 {
             let mut admin = Http::to(&cluster, index, root.expose()).await?;
             until("the lock is listed", SOON, async || {

@@ -1,4 +1,4 @@
-//! What a node writes down while something goes wrong for long.
+//! Log volume during a prolonged failure.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -8,14 +8,13 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffi
 
 use crate::{ensure, others, run, start, text};
 
-/// How long a follower is dead: its leader calls it some twenty times a second.
+/// How long the follower stays down. The leader retries it about twenty times per second.
 const DEAD: Duration = Duration::from_secs(20);
-/// Lines in that time, at most: what raft says once of each peer, in all its forms.
+/// The most lines allowed in that time, enough for each distinct Raft message about a peer.
 const LINES_MAX: usize = 60;
 
-/// A dead follower costs its leader a few lines, and the same message comes once.
-///
-/// Planted bug: every line is written. Caught: 650 lines in 20 s.
+/// A dead follower causes only a few log lines on the leader, with no repeats. Without
+/// deduplication there would be about 650.
 #[test]
 fn a_dead_follower_is_told_once() {
     run("logs::a_dead_follower_is_told_once", async |scenario| {
@@ -41,7 +40,7 @@ fn a_dead_follower_is_told_once() {
         ensure(lines.len() <= LINES_MAX, || {
             format!("{} lines: see {}", lines.len(), path.display())
         })?;
-        // Behind the time each is another one.
+        // Apart from the timestamp, every line must be unique.
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         for line in lines {
             let message = line.split_once(' ').map_or(line, |(_, message)| message);
@@ -49,7 +48,7 @@ fn a_dead_follower_is_told_once() {
         }
         let most = counts.iter().max_by_key(|(_, count)| **count);
         ensure(most.is_none_or(|(_, count)| *count <= 1), || {
-            format!("again and again: {most:?}")
+            format!("repeated message: {most:?}")
         })
     });
 }

@@ -1,5 +1,5 @@
-//! Clusters of the real program, end to end: processes, TLS, disks, signals, and the public
-//! API. Each test starts its own cluster.
+//! End-to-end tests of the real binary through its public API, with real processes, TLS, disks and
+//! signals. Each test starts its own cluster.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::print_stdout, clippy::print_stderr, clippy::indexing_slicing)]
 
@@ -93,18 +93,18 @@ use tenure_client::proto::CreateTokenRequest;
 use tenure_tests::Scenario;
 use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
-/// A test that takes longer hangs.
+/// A test that takes longer than this is considered hung.
 const BOUND: Duration = Duration::from_secs(300);
 
-/// The nodes of a cluster of three.
+/// The indexes of a three-node cluster.
 const ALL: [usize; 3] = [0, 1, 2];
 
-/// All of three but one.
+/// Returns the other two indexes of a three-node cluster.
 fn others(index: usize) -> [usize; 2] {
     [(index + 1) % 3, (index + 2) % 3]
 }
 
-/// Runs one test: `name` is the path of its function, or the beginning of that.
+/// Runs one test. `name` labels its output and its directory.
 fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
     let scenario = Scenario::new(name);
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -117,11 +117,11 @@ fn run(name: &str, body: impl AsyncFnOnce(&Scenario) -> Outcome<()>) {
     match ended {
         Ok(Ok(())) => {}
         Ok(Err(reason)) => scenario.fail(reason),
-        Err(_) => scenario.fail(format!("not over after {BOUND:?}")),
+        Err(_) => scenario.fail(format!("timed out after {BOUND:?}")),
     }
 }
 
-/// A cluster of three, initialised, open and complete.
+/// Starts an initialized and unsealed three-node cluster.
 async fn three(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, ServerOptions::new(3)?).await
 }
@@ -134,7 +134,7 @@ async fn one(scenario: &Scenario) -> Outcome<ServerCluster> {
 async fn start(scenario: &Scenario, options: ServerOptions) -> Outcome<ServerCluster> {
     let cluster = ServerCluster::start(scenario.dir(), &scenario.logs(), options).await?;
     write_service_policy(&cluster).await?;
-    scenario.say("the cluster is complete");
+    scenario.say("the cluster is ready");
     Ok(cluster)
 }
 
@@ -143,14 +143,14 @@ async fn write_service_policy(cluster: &ServerCluster) -> Outcome<()> {
     written.map(drop).map_err(text)
 }
 
-/// What the tokens of most tests may do beside `default`: make children, and handle their own
-/// leases.
+/// The policy of most test tokens, in addition to `default`. It allows creating child tokens and
+/// managing the token's own leases.
 const SERVICE: &str = r#"
 path "auth/token/create" { capabilities = ["update"] }
 path "sys/leases/*" { capabilities = ["update", "list", "read"] }
 "#;
 
-/// A wish for an ordinary token of an hour.
+/// Returns a request for a one-hour token with the `service` policy.
 fn wish(name: &str) -> CreateTokenRequest {
     CreateTokenRequest {
         policies: vec!["service".to_owned()],
@@ -164,7 +164,7 @@ fn seconds(seconds: i64) -> Option<prost_types::Duration> {
     Some(prost_types::Duration { seconds, nanos: 0 })
 }
 
-/// Makes a token and gives it and its accessor.
+/// Creates a token and returns it with its accessor.
 async fn make(
     client: &tenure_client::Client,
     request: CreateTokenRequest,
@@ -172,28 +172,28 @@ async fn make(
     let auth = client
         .create_token(request)
         .await
-        .map_err(|error| format!("create: {error}"))?;
+        .map_err(|error| format!("failed to create a token: {error}"))?;
     Ok((Secret::new(auth.client_token), auth.accessor))
 }
 
-/// Fails with the text unless it holds.
+/// Fails with `message` unless `condition` is true.
 fn ensure(holds: bool, text: impl FnOnce() -> String) -> Outcome<()> {
     if holds { Ok(()) } else { Err(text()) }
 }
 
-/// Runs a command with this input, and gives what it wrote.
+/// Runs a command with `input` on standard input, and returns its output.
 fn run_with_input(command: &mut Command, input: &str) -> Outcome<Output> {
     command.stdin(Stdio::piped());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(text)?;
     if let Some(mut stdin) = child.stdin.take() {
-        // A command that reads nothing may be gone already.
+        // A command that does not read its input may already have exited.
         let _ = stdin.write_all(input.as_bytes());
     }
     child.wait_with_output().map_err(text)
 }
 
-/// An error as text, for `?`.
+/// Converts an error to a string, for use with `map_err`.
 fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }

@@ -1,5 +1,5 @@
-//! What every client does, through the active node and the standbys: their answers agree,
-//! and a standby never answers from an old state.
+//! The basic token operations through the active node and the standbys. All nodes agree, and a
+//! standby never serves stale state.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, refused_token};
 
 use crate::{ensure, make, run, seconds, text, three, wish};
 
-/// Create, look up, renew, revoke, by token and by accessor, through each node in turn.
+/// Creates, looks up, renews and revokes tokens, by ID and by accessor, through each node in turn.
 #[test]
 fn tokens_through_every_node() {
     run("main_path::tokens_through_every_node", async |scenario| {
@@ -52,7 +52,7 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
     )?;
     ensure(left(&info) > 3500 && left(&info) <= 3600, || text_of(&info))?;
 
-    // A child of its own, made by itself through another node.
+    // The token creates a child through another node.
     let own = cluster.node(next)?.client_of(&token);
     let (child, _) = make(&own, wish("child")).await?;
     let (orphan, _) = make(
@@ -65,7 +65,7 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
     .await?;
     let (lone, lone_accessor) = make(&own, wish("lone")).await?;
 
-    // Each way to renew, each through another node; all nodes show it at once.
+    // Use each kind of renewal. All nodes must report the new TTL immediately.
     let elsewhere = cluster.root_at(next)?;
     let renewed = own
         .renew_self(Some(Duration::from_secs(7200)))
@@ -93,14 +93,14 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
         .renew_accessor(&accessor, Some(Duration::from_secs(500)))
         .await;
     ensure(by_accessor.map_err(text)?.client_token.is_empty(), || {
-        "shows the token".into()
+        "renewal by accessor returned the token".into()
     })?;
     ensure(
         left(&agree(cluster, &token, &accessor).await?) <= 500,
         || "renew-accessor".into(),
     )?;
 
-    // revoke-orphan keeps the children, revoke ends them.
+    // `revoke-orphan` keeps the children, and `revoke` revokes them.
     let (parent, _) = make(&own, wish("parent")).await?;
     let (kept, _) = make(&cluster.node(through)?.client_of(&parent), wish("kept")).await?;
     elsewhere.revoke_orphan(&parent).await.map_err(text)?;
@@ -116,7 +116,7 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
     for live in [&orphan, &kept] {
         accepted_by_all(cluster, live).await?;
     }
-    // Revoking what isn't there is no error; by accessor it is a warning.
+    // Revoking an unknown token succeeds. By accessor, it also returns a warning.
     root.revoke_token(&token).await.map_err(text)?;
     let warnings = elsewhere.revoke_accessor(&accessor).await.map_err(text)?;
     ensure(!warnings.is_empty(), || {
@@ -131,14 +131,14 @@ async fn life(cluster: &ServerCluster, through: usize, next: usize) -> Outcome<(
     refused_by_all(cluster, &orphan).await
 }
 
-/// What all nodes say of a token, by itself and by its accessor: the same.
+/// Checks that all nodes return the same information by token and by accessor, and returns it.
 async fn agree(cluster: &ServerCluster, token: &Secret, accessor: &str) -> Outcome<TokenInfo> {
     let mut all = Vec::new();
     for index in 0..cluster.nodes.len() {
         let root = cluster.root_at(index)?;
         let mut by_accessor = root.lookup_accessor(accessor).await.map_err(text)?;
         ensure(by_accessor.id.is_empty(), || {
-            "an accessor shows its token".into()
+            "lookup by accessor returned the token".into()
         })?;
         by_accessor.id = token.expose().to_owned();
         all.push(by_accessor);
@@ -152,7 +152,7 @@ async fn agree(cluster: &ServerCluster, token: &Secret, accessor: &str) -> Outco
                 .map_err(text)?,
         );
     }
-    // The whole seconds left may tick over between two answers.
+    // The remaining TTL may decrease between two responses.
     let ttls: Vec<i64> = all.iter().map(left).collect();
     let spread = ttls.iter().max().unwrap() - ttls.iter().min().unwrap();
     ensure(spread <= 2, || format!("ttl differs: {ttls:?}"))?;
@@ -161,11 +161,11 @@ async fn agree(cluster: &ServerCluster, token: &Secret, accessor: &str) -> Outco
     }
     let first = all[0].clone();
     ensure(all.iter().all(|info| *info == first), || {
-        "the nodes' answers differ".into()
+        "the nodes' responses differ".into()
     })?;
     ensure(
         first.accessor == accessor && first.id == token.expose(),
-        || "another token".into(),
+        || "the lookup returned a different token".into(),
     )?;
     Ok(TokenInfo {
         ttl: seconds(ttls[0]),
@@ -189,7 +189,7 @@ async fn refused_by_all(cluster: &ServerCluster, token: &Secret) -> Outcome<()> 
     for (index, node) in cluster.nodes.iter().enumerate() {
         node.refuses(token).await?;
         match cluster.root_at(index)?.lookup_token(token).await {
-            Ok(_) => return Err(format!("{} shows a token that is over", node.name)),
+            Ok(_) => return Err(format!("{} returned a revoked token", node.name)),
             Err(error) => ensure(refused_token(&error), || error.to_string())?,
         }
     }
@@ -203,7 +203,7 @@ async fn accepted_by_all(cluster: &ServerCluster, token: &Secret) -> Outcome<()>
     Ok(())
 }
 
-/// Every live token is listed once over all pages, through each node, and no dead one.
+/// Checks that paging through each node lists every valid token once, and no revoked token.
 async fn list(cluster: &ServerCluster) -> Outcome<()> {
     let root = cluster.client()?;
     let mut live = Vec::new();
@@ -245,11 +245,10 @@ async fn list(cluster: &ServerCluster) -> Outcome<()> {
     Ok(())
 }
 
-/// Many rounds: a renewal, and later a revocation, through one node; at once a look at every
-/// other one.
+/// Repeatedly renews or revokes a token through one node, and immediately reads it through the
+/// others.
 ///
-/// Planted bug: `Node::read` gave the local state without ReadIndex. Caught in round 45: a
-/// standby showed the life before an acknowledged renewal.
+/// Fails if `Node::read` returns local state without ReadIndex.
 #[test]
 fn standbys_never_answer_from_an_old_state() {
     run(
@@ -272,7 +271,7 @@ fn standbys_never_answer_from_an_old_state() {
                     let now = left(&info);
                     let fresh = (wished - 20..=wished).contains(&now);
                     ensure(fresh, || {
-                        format!("round {round}: asked {wished} s, shown {now} s")
+                        format!("round {round}: requested {wished} s, got {now} s")
                     })?;
                     looks += 1;
                 }
@@ -293,14 +292,14 @@ fn standbys_never_answer_from_an_old_state() {
                     looks += 1;
                 }
             }
-            scenario.say(format!("{looks} looks, none stale"));
+            scenario.say(format!("{looks} reads, none stale"));
             Ok(())
         },
     );
 }
 
-/// The same request id gives the same token, through whichever node, and another request
-/// under it is refused.
+/// Repeating a request ID returns the same token through any node. A different request with that ID
+/// is rejected.
 #[test]
 fn a_request_id_acts_once() {
     run("main_path::a_request_id_acts_once", async |scenario| {
@@ -322,7 +321,7 @@ fn a_request_id_acts_once() {
             ..request
         };
         match cluster.root_at(1)?.create_token(other).await {
-            Ok(_) => Err("another request under the same id was carried out".into()),
+            Ok(_) => Err("a different request with the same ID succeeded".into()),
             Err(error) => ensure(error.code() == tonic::Code::AlreadyExists, || {
                 error.to_string()
             }),

@@ -1,5 +1,5 @@
-//! Who comes in: new nodes by the quorum or by a token, a wiped node, a removed one; and who
-//! doesn't: a stranger with a certificate of its own.
+//! Cluster membership: joining with shares or a join token, replacing a wiped node, removing a
+//! node, and rejecting a non-member with its own certificate.
 
 use std::fs;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions, Traffi
 
 use crate::{ensure, make, others, run, start, text, three, wish};
 
-/// A fourth node joins a cluster at work by the quorum of shares, and can lead it.
+/// A fourth node joins a cluster under load with a quorum of shares, and serves requests.
 #[test]
 fn a_new_node_joins() {
     run("membership::a_new_node_joins", async |scenario| {
@@ -25,7 +25,7 @@ fn a_new_node_joins() {
         let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
         traffic.wait_acked(50).await?;
         let new = cluster.add_node().await?;
-        // Two shares prove nothing, and shares of another key neither.
+        // Shares of a different key do not admit the node.
         let keys = cluster.keys()?.clone();
         let node = cluster.node(new)?;
         tenure_tests::server_cluster::until(
@@ -40,17 +40,17 @@ fn a_new_node_joins() {
         .await?;
         for share in 1..=3 {
             let refused = node.client().unseal(&[share; 33]).await;
-            ensure(refused.is_err(), || "a made up share counts".into())?;
+            ensure(refused.is_err(), || "an invalid share was accepted".into())?;
         }
         ensure(cluster.member(new).await.is_err(), || {
-            "it is a member without a proof".into()
+            "the node joined without valid shares".into()
         })?;
         cluster.unseal(new).await?;
         cluster.wait_complete().await?;
         let notes = traffic.finish().await?;
         notes.verify(&cluster, &[new]).await?;
-        scenario.say("the new node holds everything");
-        // A majority of the four includes it now: two others go.
+        scenario.say("the new node has all the data");
+        // A write through the new node is visible on all four nodes.
         for index in 0..4 {
             cluster.unseal(index).await?;
         }
@@ -62,8 +62,7 @@ fn a_new_node_joins() {
     });
 }
 
-/// A node joins by a join token that root made; such a token is for joining alone, and none
-/// but root makes one.
+/// A node joins with a join token. Only root can create one, and it is valid only for joining.
 #[test]
 fn a_node_joins_by_token() {
     run("membership::a_node_joins_by_token", async |scenario| {
@@ -96,7 +95,7 @@ fn a_node_joins_by_token() {
                 .err()
                 .map(|e| e.code());
             let fits = matches!(code, Some(Code::InvalidArgument | Code::PermissionDenied));
-            ensure(fits, || format!("join by a wrong token: {code:?}"))?;
+            ensure(fits, || format!("joining with a wrong token: {code:?}"))?;
         }
         let id = node
             .client()
@@ -105,12 +104,12 @@ fn a_node_joins_by_token() {
             .map_err(text)?;
         ensure(id.is_some(), || "no id".into())?;
         ensure(node.status().await.map_err(text)?.sealed, || {
-            "a join token opened it".into()
+            "a join token unsealed the node".into()
         })?;
         cluster.unseal(new).await?;
         cluster.wait_complete().await?;
         cluster.node(new)?.accepts(&plain).await?;
-        // It is nobody's token.
+        // A join token is not an API token.
         let token = made.token.clone();
         let used = cluster.node(0)?.client_of(&token).lookup_self().await;
         ensure(used.is_err(), || {
@@ -119,7 +118,7 @@ fn a_node_joins_by_token() {
     });
 }
 
-/// A node whose disk was lost comes back under its name with a new id, and replaces the old.
+/// A node that lost its disk rejoins under the same name with a new ID, which replaces the old one.
 #[test]
 fn a_wiped_node_comes_back() {
     run("membership::a_wiped_node_comes_back", async |scenario| {
@@ -132,7 +131,7 @@ fn a_wiped_node_comes_back() {
         fs::remove_dir_all(&cluster.node(victim)?.data).map_err(text)?;
         cluster.restart(victim).await?;
         let status = cluster.node(victim)?.status().await.map_err(text)?;
-        ensure(status.sealed, || "a wiped node is open".into())?;
+        ensure(status.sealed, || "a wiped node is unsealed".into())?;
         cluster.unseal(victim).await?;
         cluster.wait_complete().await?;
         let members = cluster.members().await?.members;
@@ -140,12 +139,12 @@ fn a_wiped_node_comes_back() {
         ensure(new > old, || format!("its id is {new}, was {old}"))?;
         ensure(members.len() == 3, || format!("{} members", members.len()))?;
         ensure(members.iter().all(|member| member.node_id != old), || {
-            "the old id stays".into()
+            "the old ID is still a member".into()
         })?;
         traffic.wait_acked(50).await?;
         let notes = traffic.finish().await?;
         notes.verify(&cluster, &[victim]).await?;
-        // It counts: with it, one of the others can go.
+        // The rejoined node counts towards the quorum, so another node can fail.
         let active = cluster.wait_active().await?;
         let gone = if active == victim {
             (victim + 1) % 3
@@ -159,7 +158,7 @@ fn a_wiped_node_comes_back() {
     });
 }
 
-/// Root takes a member out: the rest go on without it, and it is refused from then on.
+/// After root removes a member, the others continue and the removed node stops serving.
 #[test]
 fn a_removed_node_is_out() {
     run("membership::a_removed_node_is_out", async |scenario| {
@@ -212,11 +211,8 @@ fn tenure_client_peer(name: &str) -> tenure_client::Peer {
     tenure_client::Peer::Name(name.to_owned())
 }
 
-/// A stranger on the peer port, who has a certificate of its own and knows the cluster's id
-/// and a good token: refused on every RPC, forwarding included.
-///
-/// Planted bug: the guard lets keys outside the membership through. Caught: ReadIndex
-/// answered.
+/// A non-member has its own certificate, the cluster ID and a valid token. Every RPC on the peer
+/// port rejects it, including forwarding.
 #[test]
 fn a_stranger_on_the_peer_port() {
     run(
@@ -232,12 +228,12 @@ fn a_stranger_on_the_peer_port() {
             }
             let after = cluster.members().await?;
             ensure(before.term == after.term, || {
-                "a stranger's vote raised the term".into()
+                "a non-member's vote request raised the term".into()
             })?;
             ensure(before.members.len() == after.members.len(), || {
-                "a stranger joined".into()
+                "a non-member joined".into()
             })?;
-            // Nor does the peer port take the API's calls, from whomever.
+            // The peer port does not serve the public API either.
             let url = format!("https://{}", cluster.node(0)?.peer);
             let api = Client::builder()
                 .address(url)
@@ -265,7 +261,7 @@ async fn strange_calls(
     let id = hex::decode(cluster.members().await?.cluster_id).map_err(text)?;
     peers.set_cluster_id(
         id.try_into()
-            .map_err(|_| "the cluster's id has another length")?,
+            .map_err(|_| "the cluster ID has an unexpected length")?,
     );
     let address = cluster.node(index)?.peer.to_string();
     let (channel, _) = peers
@@ -341,7 +337,7 @@ async fn strange_calls(
     ));
     let asked = join.join(passed_on).await;
     codes.push((
-        "Join as if passed on",
+        "Join, pretending to be forwarded",
         asked.map_or_else(code, |_| Code::Ok),
     ));
     Ok(codes)

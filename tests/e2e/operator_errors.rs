@@ -12,7 +12,7 @@ use crate::{ensure, make, others, run, text, three, wish};
 async fn fails_with(cluster: &mut ServerCluster, index: usize, message: &str) -> Outcome<()> {
     let process = cluster.node_mut(index)?.process()?;
     let status = until("the node stops", SOON, async || {
-        process.exited().ok_or("it runs")
+        process.exited().ok_or("still running")
     })
     .await?;
     let log = std::fs::read_to_string(process.stderr()).map_err(text)?;

@@ -1,6 +1,6 @@
-//! Links between nodes are cut, in both directions or in one: the side with a majority goes
-//! on, the other serves nothing, and afterwards all agree. Every node runs in a network
-//! namespace; clients reach all of them the whole time.
+//! Network partitions in one or both directions. The majority keeps serving, the minority serves
+//! nothing, and all nodes agree after healing. Each node runs in its own network namespace, and
+//! clients can always reach all of them.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
@@ -17,26 +17,26 @@ use tokio::task::JoinSet;
 
 use crate::{ALL, ensure, make, others, run, start, text, wish};
 
-/// No write for longer than this when the active node is cut off: its lease and an election
-/// take about a second, the rest is room for a busy machine.
+/// The longest acceptable write gap after the active node is isolated. Lease expiry and an election
+/// take about a second; the rest allows for a busy machine.
 const GAP: Duration = Duration::from_secs(8);
-/// How long the calls on the side without a majority are given.
+/// The deadline of calls to the isolated node.
 const LATE_CALLS: Duration = Duration::from_secs(1);
 
-/// Calls whose deadline is not what ends them.
+/// A deadline that calls must not reach.
 const LONG_CALLS: Duration = Duration::from_secs(12);
-/// Set by CI as root: a test that can't be run there fails.
+/// CI sets this when it runs as root, which turns a skipped test into a failure.
 const SKIP_NOTHING: &str = "TENURE_TEST_SKIP_NOTHING";
 
-/// Says that a test can't be run here, and why.
+/// Reports that a test cannot run on this machine.
 pub fn say_skipped(name: &str, why: &str) {
     let reason = format!("{name}: SKIPPED: {why}");
     assert!(std::env::var_os(SKIP_NOTHING).is_none(), "{reason}");
-    // Not by a macro that prints: the test harness would keep it to itself.
+    // Write directly, because the test harness captures `eprintln!`.
     let _ = writeln!(std::io::stderr(), "{reason}");
 }
 
-/// Runs a test on a network. One that may not make networks skips it, and says so.
+/// Runs a test on a private network, or skips it if the process lacks the privileges.
 fn run_on_network(name: &str, body: impl AsyncFnOnce(&Scenario, &Network) -> Outcome<()>) {
     if !may_make_networks() {
         return say_skipped(name, "network namespaces need root");
@@ -47,10 +47,10 @@ fn run_on_network(name: &str, body: impl AsyncFnOnce(&Scenario, &Network) -> Out
     });
 }
 
-/// From one node to another.
+/// A directed link between two nodes.
 type Link = (usize, usize);
 
-/// All links of a node.
+/// Returns all links to and from a node.
 fn both_ways(lone: usize) -> [Link; 4] {
     let [one, other] = others(lone);
     [(lone, one), (one, lone), (lone, other), (other, lone)]
@@ -74,10 +74,10 @@ async fn three_on(scenario: &Scenario, network: &Network) -> Outcome<ServerClust
     start(scenario, options).await
 }
 
-/// The active node loses both others, while clients write through every node.
+/// The active node is isolated while clients write through every node.
 ///
-/// Planted bugs, each caught here: reads of the local state without the leader's lease (the one
-/// cut off showed a revoked token).
+/// Fails if the leader reads local state without checking its leader lease, and so returns a
+/// revoked token.
 #[test]
 fn a_leader_cut_off_serves_nothing() {
     run_on_network(
@@ -94,8 +94,8 @@ fn a_leader_cut_off_serves_nothing() {
     );
 }
 
-/// What the active node sends reaches nobody, what is sent to it arrives; and the other way
-/// round. Half a link is no link.
+/// One-way partitions: the active node can receive but not send, and then send but not receive.
+/// Both are handled like a full partition.
 #[test]
 fn a_leader_that_only_hears_or_only_speaks_serves_nothing() {
     run_on_network(
@@ -109,19 +109,16 @@ fn a_leader_that_only_hears_or_only_speaks_serves_nothing() {
                     false => (other, lone),
                 });
                 let gap = cut_off(&mut cluster, lone, network, &links).await?;
-                scenario.say(format!("node {lone} hears: {hears}; gap {gap:?}"));
+                scenario.say(format!("node {lone} can receive: {hears}; gap {gap:?}"));
             }
             Ok(())
         },
     );
 }
 
-/// Two clients renew one token through a leader that was just cut off. The first one's entry waits
-/// for a quorum; the second is sent back for it, and can't plan again on what is not applied. Both
-/// fail once the leader knows that it has lost its quorum, not at their deadline.
-///
-/// Planted bug: after a conflict only the change, the sequencer's end and the deadline wake the
-/// call. Caught: both took all of it.
+/// Two clients renew one token through a leader that was just isolated. The first entry waits for a
+/// quorum. The second conflicts with it, and cannot be replanned until it is applied. Both must
+/// fail as soon as the leader detects the lost quorum, instead of waiting for their deadline.
 #[test]
 fn a_conflict_on_a_leader_cut_off_is_answered_soon() {
     run_on_network(
@@ -130,7 +127,8 @@ fn a_conflict_on_a_leader_cut_off_is_answered_soon() {
             let mut cluster = three_on(scenario, network).await?;
             let (token, _) = make(&cluster.client()?, wish("busy")).await?;
             let lone = cluster.wait_active().await?;
-            // A client that knows other nodes isn't kept waiting for an active one; these are the same.
+            // A client with several addresses is not queued to wait for an active node, so list
+            // this node twice.
             let inside = cluster.client_of(&[lone, lone])?;
             let inside = inside.with_token(token.clone()).map_err(text)?;
             let inside = inside.with_retry_window(Duration::ZERO);
@@ -160,7 +158,8 @@ fn a_conflict_on_a_leader_cut_off_is_answered_soon() {
     );
 }
 
-/// Cuts the active node off under load, looks at both sides, heals, and checks every note.
+/// Isolates the active node under load, checks both sides, heals the network and verifies all
+/// writes. Returns the write gap.
 async fn cut_off(
     cluster: &mut ServerCluster,
     lone: usize,
@@ -170,7 +169,7 @@ async fn cut_off(
     let (gone, _) = make(&cluster.client()?, wish("gone")).await?;
     let (kept, _) = make(&cluster.client()?, wish("kept")).await?;
     let inside = cluster.root_at(lone)?.with_retry_window(Duration::ZERO);
-    // What the majority's clients do, and what clients do that know all nodes.
+    // One load uses only the majority, and the other uses all nodes.
     let majority = Traffic::start(cluster, &others(lone), 2)?;
     let everywhere = Traffic::start(cluster, &ALL, 2)?;
     majority.wait_acked(50).await?;
@@ -196,12 +195,12 @@ async fn cut_off(
     heal(network, links)?;
 
     cluster.wait_active().await?;
-    // Again and again from the moment on when it answers: never the old state.
+    // Once the node responds again, it must never serve its stale state.
     until(
-        "the one that was cut off serves",
+        "the isolated node serves again",
         SOON,
         async || match inside.lookup_token(&gone).await {
-            Ok(_) => Ok(Err("a revoked token is shown".to_owned())),
+            Ok(_) => Ok(Err("a revoked token was returned".to_owned())),
             Err(error) if refused_token(&error) => Ok(Ok(())),
             Err(error) => Err(error.to_string()),
         },
@@ -220,8 +219,8 @@ async fn cut_off(
     Ok(gap)
 }
 
-/// The one that is cut off acknowledges no write, and judges no token: a refusal would be a
-/// statement about the state, too, and it has no proof for one.
+/// Checks that the isolated node acknowledges no write and neither accepts nor rejects a token. A
+/// rejection would also be a claim about state that it cannot verify.
 async fn serves_nothing(inside: &Client, gone: &Secret) -> Outcome<()> {
     let inside = inside.with_deadline(LATE_CALLS);
     let mut calls = JoinSet::new();
@@ -238,7 +237,7 @@ async fn serves_nothing(inside: &Client, gone: &Secret) -> Outcome<()> {
                 Ok(_) => true,
                 Err(error) => refused_token(&error),
             };
-            ensure(!judged, || "a read was answered without a quorum".into())
+            ensure(!judged, || "a read was served without a quorum".into())
         });
     }
     while let Some(call) = calls.join_next().await {

@@ -1,5 +1,5 @@
-//! `tenure read`, `write`, `list` and `delete` on any path, `sys/` and `auth/` too, and other things
-//! that people expect of a command line.
+//! The generic `read`, `write`, `list` and `delete` commands, including on `sys/` and `auth/`
+//! paths, and other CLI basics.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -11,12 +11,12 @@ use tenure_tests::server_cluster::{Authority, Outcome, SOON, ServerCluster, tenu
 
 use crate::{ensure, run, run_with_input, text, three};
 
-/// The command line, as somebody with a home folder calls it.
+/// Runs the CLI against one node, with its own home directory.
 pub struct Shell {
     address: String,
     ca: String,
     home: PathBuf,
-    /// The token of the environment; empty: none.
+    /// The value of `TENURE_TOKEN`. Empty means no token.
     pub token: String,
 }
 
@@ -36,7 +36,7 @@ impl Shell {
         run_with_input(&mut self.command(words)?, input)
     }
 
-    /// A command line, with nothing in its environment but what leads to the cluster.
+    /// Builds a command whose environment has only the settings for reaching the cluster.
     pub fn command(&self, words: &[&str]) -> Outcome<Command> {
         let mut command = tenure_tests::command(tenure_binary()?);
         command
@@ -52,7 +52,7 @@ impl Shell {
         self.good_with(words, "")
     }
 
-    /// Runs it with this input, expects success, and gives what it printed.
+    /// Runs a command that must succeed with `input` on standard input, and returns its output.
     pub fn good_with(&self, words: &[&str], input: &str) -> Outcome<String> {
         let output = self.run(words, input)?;
         ensure(output.status.success(), || format!("{words:?}: {output:?}"))?;
@@ -60,7 +60,7 @@ impl Shell {
     }
 
     fn json(&self, words: &[&str]) -> Outcome<Value> {
-        // Flags stand before what is written.
+        // Flags must come before the positional arguments.
         let words = [&words[..1], &["-format=json"], &words[1..]].concat();
         serde_json::from_str(&self.good(&words)?).map_err(text)
     }
@@ -70,7 +70,7 @@ impl Shell {
 fn the_generic_commands_reach_sys_and_auth() {
     run("paths::sys_and_auth", async |scenario| {
         let cluster = three(scenario).await?;
-        // Through a standby, too.
+        // Include the standbys.
         for index in 0..3 {
             let shell = Shell::of(&cluster, index, scenario.dir())?;
             let mounts = shell.json(&["read", "sys/mounts"])?;
@@ -90,7 +90,8 @@ fn the_generic_commands_reach_sys_and_auth() {
             let made = shell.json(&["write", "auth/token/create", "policies=default", "ttl=1h"])?;
             let token = made["auth"]["client_token"].as_str().ok_or("no token")?;
             ensure(token.len() == 28, || format!("{} characters", token.len()))?;
-            // As the tutorials have it: with a warning, which doesn't repeat it.
+            // Passing a token as an argument, as tutorials do, prints a warning that omits the
+            // token.
             let looked = shell.run(&["token", "lookup", token], "")?;
             let complaint = String::from_utf8_lossy(&looked.stderr).into_owned();
             ensure(
@@ -133,7 +134,7 @@ fn the_generic_commands_reach_sys_and_auth() {
     });
 }
 
-/// A listener may ask for a certificate: the command line shows one.
+/// The CLI presents a client certificate to a listener that requires one.
 #[test]
 fn a_client_certificate_is_shown_to_who_asks_for_one() {
     run("paths::client_certificate", async |scenario| {
@@ -170,8 +171,8 @@ fn a_client_certificate_is_shown_to_who_asks_for_one() {
             format!("-client-cert={certificate}"),
             format!("-client-key={key}"),
         );
-        // Not initialised: it answers.
-        until("the server answers", SOON, async || {
+        // Exit code 2 means that the uninitialized server responded.
+        until("the server responds", SOON, async || {
             let shown = shell.run(&["status", &certificate, &key], "")?;
             ensure(shown.status.code() == Some(2), || format!("{shown:?}"))
         })

@@ -1,5 +1,5 @@
-//! What one service puts on lease reaches another one, that may read it: by its id, in a list, in a
-//! watch, through any node and protocol.
+//! An authorized service can read another service's lease payload by ID, in a list and in a watch,
+//! through any node and protocol.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_client::proto::{CreateTokenRequest, LeaseEventKind, WatchRequest};
@@ -43,11 +43,11 @@ fn what_is_on_lease_reaches_who_may_read_it() {
                 format!("{event:?}")
             })?;
             ensure(event.payload.as_deref() == Some(b"a payload"), || {
-                "the watch shows another payload".into()
+                "the watch returned the wrong payload".into()
             })?;
             let read = client.read_lease_payload(&id).await.map_err(text)?;
             ensure(read.payload.as_deref() == Some(b"a payload"), || {
-                "another payload is read".into()
+                "the read returned the wrong payload".into()
             })?;
             let refused = client.read_lease_payload(&hidden).await.err();
             let reason = refused.as_ref().and_then(|error| error.reason());

@@ -1,5 +1,5 @@
-//! Shares and root tokens under OpenPGP keys: through the command line and over HTTP, from init to a
-//! root token, opened here with the private keys of their holders.
+//! Shares and root tokens encrypted to OpenPGP keys, through the CLI and over HTTP. The tests
+//! decrypt them with the holders' private keys.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use pgp::composed::{
@@ -18,7 +18,7 @@ use crate::http_client::Http;
 use crate::program::User;
 use crate::{ensure, run, text};
 
-/// Somebody with a key pair.
+/// A share holder with an OpenPGP key pair.
 struct Holder {
     pair: SignedSecretKey,
     binary: Vec<u8>,
@@ -59,7 +59,7 @@ impl Holder {
         STANDARD.encode(&self.binary)
     }
 
-    /// What a message says, which is given in base64.
+    /// Decrypts a base64-encoded message.
     fn open(&self, message: &Value) -> Outcome<Vec<u8>> {
         let message = message.as_str().ok_or("no message")?;
         let message = STANDARD.decode(message).map_err(text)?;
@@ -68,7 +68,7 @@ impl Holder {
         opened.as_data_vec().map_err(text)
     }
 
-    /// The share that a message holds.
+    /// Decrypts a share.
     fn share(&self, message: &Value) -> Outcome<Vec<u8>> {
         hex::decode(self.open(message)?).map_err(text)
     }
@@ -88,9 +88,8 @@ fn shares(holders: &[Holder], messages: &Value) -> Outcome<Vec<Vec<u8>>> {
         .collect()
 }
 
-/// A cluster is made, its shares are made anew and a root token is made, all under PGP keys; what was
-/// shown opens with the private keys alone, and works. The kept shares are those that were shown, until
-/// they are deleted.
+/// Init, rekey and generate-root all encrypt their output to PGP keys, and the decrypted values
+/// work. The backup holds the returned shares until it is deleted.
 #[test]
 fn shares_and_tokens_under_pgp_keys() {
     run("pgp::shares_and_tokens_under_pgp_keys", async |scenario| {
@@ -151,7 +150,7 @@ fn shares_and_tokens_under_pgp_keys() {
         cluster.keys = Some(keys.clone());
         cluster.wait_active().await?;
         cluster.node(0)?.accepts(&root).await?;
-        scenario.say("opened by what its holders decrypted");
+        scenario.say("unsealed with the decrypted shares");
 
         let admin = user(Some(&root));
         let new = rekey(&admin, &keys, &holders, &list)?;
@@ -164,7 +163,7 @@ fn shares_and_tokens_under_pgp_keys() {
     });
 }
 
-/// By the command line, with a backup.
+/// Rekeys through the CLI, with a backup.
 fn rekey(admin: &User<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Outcome<Keys> {
     let none = admin.code(&["operator", "rekey", "-backup-retrieve"])?;
     ensure(none == Some(2), || format!("no backup yet: {none:?}"))?;
@@ -182,7 +181,7 @@ fn rekey(admin: &User<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Outco
     for share in keys.quorum() {
         let none = admin.code(&["operator", "rekey", "-backup-retrieve"])?;
         ensure(none == Some(2), || {
-            format!("a backup before its time: {none:?}")
+            format!("a backup exists before the rekey completed: {none:?}")
         })?;
         let given = ["operator", "rekey", "-format=json", "-"];
         let given = admin.good_with(&given, &hex::encode(share))?;
@@ -207,7 +206,7 @@ fn rekey(admin: &User<'_>, keys: &Keys, holders: &[Holder], list: &str) -> Outco
     })
 }
 
-/// Over HTTP: what is refused, a rekey that is proven with decrypted shares, and a root token.
+/// Checks invalid requests, a verified rekey and root token generation over HTTP.
 async fn by_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Outcome<()> {
     let mut http = Http::to(cluster, 0, keys.root.expose()).await?;
     let good = holders[0].base64();
@@ -255,7 +254,7 @@ async fn by_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Ou
         answer["pgp_fingerprints"] == json!([holders[0].fingerprint()]) && answer["backup"] == true,
         || answer.to_string(),
     )?;
-    // Not in force, and so not kept either.
+    // The new shares are not verified yet, so there is no backup.
     http.ask("GET", "sys/rekey/backup", "")
         .await?
         .must_be(404)?;
@@ -265,7 +264,7 @@ async fn by_http(cluster: &ServerCluster, keys: &Keys, holders: &[Holder]) -> Ou
         .ask("PUT", "sys/rekey/verify", &body.to_string())
         .await?;
     ensure(proven.must_be(200)?.json()["complete"] == true, || {
-        "not proven".into()
+        "verification did not complete".into()
     })?;
     let kept = http
         .ask("GET", "sys/rotate/root/backup", "")

@@ -1,4 +1,5 @@
-//! Policies decide: by path and operation, on every node, for living tokens at once.
+//! Policy enforcement by path and operation. Changes apply to existing tokens immediately on every
+//! node.
 
 use tenure_client::proto::CreateTokenRequest;
 use tenure_client::{CapabilitiesOf, Client, Code, Secret};
@@ -13,7 +14,7 @@ path "sys/policies/acl/reader" { capabilities = ["read"] }
 path "sys/capabilities*" { capabilities = ["update"] }
 "#;
 
-/// A token with this policy beside `default`.
+/// Creates a token with this policy in addition to `default`.
 async fn holder(cluster: &ServerCluster, policy: &str) -> Outcome<(Secret, String)> {
     let request = CreateTokenRequest {
         policies: vec![policy.to_owned()],
@@ -33,10 +34,9 @@ async fn denied<T>(
     }
 }
 
-/// Every change shows on all nodes from its answer on: a grant, its loss, another text.
+/// Once a policy is created, deleted or replaced, every node enforces the change.
 ///
-/// Planted bug: what was compiled is kept whatever its revisions. Caught: a token still
-/// read what its policy granted after that was deleted.
+/// Fails if the cache of compiled policies ignores their revisions.
 #[test]
 fn a_change_acts_on_living_tokens_at_once_on_every_node() {
     run(
@@ -70,7 +70,7 @@ fn a_change_acts_on_living_tokens_at_once_on_every_node() {
     );
 }
 
-/// What `default` gives and what it doesn't.
+/// Checks what the `default` policy allows and denies.
 #[test]
 fn the_default_policy_is_about_the_token_itself() {
     run("policies::the_default_policy", async |scenario| {
@@ -98,15 +98,15 @@ fn the_default_policy_is_about_the_token_itself() {
         ensure(shown == [vec!["read"], vec!["deny"], vec!["deny"]], || {
             format!("{shown:?}")
         })?;
-        // Whatever was denied has changed nothing.
+        // The denied calls had no effect.
         cluster.node(2)?.accepts(&other).await?;
         client.revoke_self().await.map_err(text)?;
         cluster.node(0)?.refuses(&token).await
     });
 }
 
-/// Without sudo on `auth/token/create` a child stays within its parent; with it, it may get
-/// any policy but root.
+/// Without `sudo` on `auth/token/create`, a child's policies are a subset of its parent's. With it,
+/// a child can have any policy except `root`.
 #[test]
 fn sudo_lifts_what_a_child_may_get_but_never_to_root() {
     run("policies::sudo", async |scenario| {
@@ -142,7 +142,7 @@ fn sudo_lifts_what_a_child_may_get_but_never_to_root() {
     });
 }
 
-/// Rules on parameters hold over gRPC too.
+/// Parameter constraints also apply over gRPC.
 #[test]
 fn parameters_of_a_typed_call_are_checked() {
     run("policies::parameters", async |scenario| {
@@ -173,8 +173,8 @@ fn parameters_of_a_typed_call_are_checked() {
     });
 }
 
-/// Rules on parameters judge what a client sent over HTTP, in its own spelling, on whichever node: also
-/// where a standby has made a call of it and passes that on.
+/// Parameter constraints are checked against the HTTP client's original spelling, even when a
+/// standby translates and forwards the request.
 #[test]
 fn rules_judge_what_was_sent_through_every_node() {
     run("policies::what_was_sent", async |scenario| {
@@ -266,7 +266,7 @@ fn rules_judge_what_was_sent_through_every_node() {
     });
 }
 
-/// Bad input changes nothing and says why.
+/// An invalid policy is rejected with a reason and changes nothing.
 #[test]
 fn policies_that_are_none_are_refused() {
     run("policies::bad", async |scenario| {
@@ -291,7 +291,7 @@ fn policies_that_are_none_are_refused() {
             refused(&root, "good", policy, wanted).await?;
         }
         let read = root.read_policy("good").await.map_err(text)?;
-        ensure(read == READER, || "a refused text was kept".to_owned())?;
+        ensure(read == READER, || "a rejected policy was stored".to_owned())?;
         for name in ["", "  ", "a\0b", "ｒｏｏｔ", &"x".repeat(1_000)] {
             refused(&root, name, READER, "INVALID_ARGUMENT").await?;
         }

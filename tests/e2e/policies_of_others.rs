@@ -1,4 +1,5 @@
-//! Policies as people bring them from OpenBao: each is taken, and its restrictions hold on every node.
+//! Policies that use OpenBao's extensions are accepted, and their restrictions are enforced on
+//! every node.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,12 +10,12 @@ use tokio::time::{Instant, sleep};
 use crate::http_rows::Rows;
 use crate::{ensure, run, text, three};
 
-/// A rule ends so long after it is written: time to use it before.
+/// The time until a rule expires, long enough to use it first.
 const LIFE: Duration = Duration::from_secs(8);
-/// And is gone so long after that: cluster time may be behind the clock of the test.
+/// Extra time to wait, because cluster time may lag behind the test's clock.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Writes a policy and gives a token that has it alone.
+/// Writes a policy and returns a token that has it.
 async fn token_of(rows: &mut Rows, root: &str, name: &str, policy: &str) -> Outcome<String> {
     let (path, body) = (
         format!("sys/policies/acl/{name}"),
@@ -26,7 +27,6 @@ async fn token_of(rows: &mut Rows, root: &str, name: &str, policy: &str) -> Outc
     made.await?.text("/auth/client_token")
 }
 
-/// Before, such policies were refused when they were written.
 #[test]
 fn restrictions_of_others_hold() {
     run("policies_of_others::restrictions", async |scenario| {
@@ -40,7 +40,7 @@ fn restrictions_of_others_hold() {
             rows.ask(("PUT", &path, r#"{"k":"v"}"#, 204, "")).await?;
         }
 
-        // Pages are bounded, and longer ones refused; who goes on behind the last name sees all.
+        // Page size is capped and larger limits are denied. Paging with `after` returns every name.
         let pages = r#"path "kv/" { capabilities = ["list"]
  pagination_limit = 2 }"#;
         let token = token_of(&mut rows, &root, "pages", pages).await?;
@@ -66,7 +66,7 @@ fn restrictions_of_others_hold() {
             ])
             .await?;
 
-        // Names that may not be read don't show.
+        // Names that the caller cannot read are filtered out.
         let names = r#"path "kv/" {
   capabilities = ["list", "scan"]
   list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"
@@ -79,14 +79,15 @@ path "kv/d/" { capabilities = ["list"] }"#;
         rows.with(&token)
             .all(&[
                 ("LIST", "kv", "", 200, shown),
-                // They take no place in a part either.
+                // Filtered names do not count towards the limit.
                 ("LIST", "kv?limit=1", "", 200, first),
                 ("LIST", "kv?after=b&limit=1", "", 200, second),
                 ("SCAN", "kv", "", 200, first),
             ])
             .await?;
 
-        // What needs the consent of others isn't given without; who is in no group has no right of one.
+        // A rule that requires MFA grants nothing, and neither does a group template for a token in
+        // no group.
         let others = r#"path "kv/a" { capabilities = ["read"]
  mfa_methods = ["totp"] }
 path "kv/{{identity.groups.names.ops.id}}" { capabilities = ["read"] }"#;
@@ -95,7 +96,7 @@ path "kv/{{identity.groups.names.ops.id}}" { capabilities = ["read"] }"#;
             .all(&[("GET", "kv/a", "", 403, ""), ("GET", "kv/b", "", 403, "")])
             .await?;
 
-        // A rule ends by itself, under a living token.
+        // A rule expires while its token is still valid.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(text)?;
         let end = (now + LIFE).as_secs();
         let ends = format!("path \"kv/a\" {{ capabilities = [\"read\"] expiration = {end} }}");
@@ -104,7 +105,7 @@ path "kv/{{identity.groups.names.ops.id}}" { capabilities = ["read"] }"#;
         let deadline = Instant::now() + LIFE + PATIENCE;
         let mut refused = 0;
         while refused < cluster.nodes.len() {
-            ensure(Instant::now() < deadline, || "the rule goes on".to_owned())?;
+            ensure(Instant::now() < deadline, || "the rule did not expire".to_owned())?;
             match rows.send("GET", "kv/a", "").await?.status {
                 403 => refused += 1,
                 _ => sleep(Duration::from_millis(100)).await,

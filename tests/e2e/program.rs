@@ -1,4 +1,4 @@
-//! The program itself: `tenure server -dev`, the commands of its users, their exit codes.
+//! The `tenure` binary: the dev server, common commands and their exit codes.
 
 use std::path::Path;
 use std::process::Output;
@@ -11,7 +11,7 @@ use tenure_tests::server_cluster::{
 
 use crate::{ensure, run, run_with_input, text};
 
-/// A user at a terminal: an address, a home folder, perhaps a token.
+/// A CLI user, with a server address, a home directory and optionally a token.
 pub struct User<'a> {
     pub home: &'a Path,
     pub address: String,
@@ -39,7 +39,7 @@ impl User<'_> {
         run_with_input(&mut command, input)
     }
 
-    /// Runs it, expects success, and gives what it printed.
+    /// Runs a command that must succeed, and returns its output.
     pub fn good(&self, arguments: &[&str]) -> Outcome<String> {
         self.good_with(arguments, "")
     }
@@ -58,7 +58,7 @@ impl User<'_> {
     }
 }
 
-/// Two terminals: a development server, and a user who makes a token.
+/// Starts a dev server, then creates, renews and revokes a token with the CLI.
 #[test]
 fn a_development_server_and_its_user() {
     run(
@@ -80,7 +80,7 @@ fn a_development_server_and_its_user() {
             };
             until("the development server is unsealed", SOON, async || {
                 if let Some(end) = server.exited() {
-                    return Ok(Err(format!("it ended: {end}")));
+                    return Ok(Err(format!("the server exited: {end}")));
                 }
                 match user.code(&["status"])? {
                     Some(0) => Ok(Ok(())),
@@ -98,7 +98,7 @@ fn a_development_server_and_its_user() {
                 || said,
             )?;
 
-            // As in the manual, with the token of ~/.tenure-token.
+            // Follow the documentation, using the token in ~/.tenure-token.
             let table = user.good(&["token", "create", "-ttl=10h", "-policy=default"])?;
             ensure(
                 table.contains("token_duration") && table.contains("10h"),
@@ -137,7 +137,7 @@ fn a_development_server_and_its_user() {
             server.terminate();
             let end = server.wait_exit(SOON)?;
             ensure(end.success(), || {
-                format!("the development server ended with {end}")
+                format!("the dev server exited with {end}")
             })?;
             ensure(user.code(&["status"])? == Some(1), || {
                 "status without a server".into()
@@ -146,7 +146,7 @@ fn a_development_server_and_its_user() {
     );
 }
 
-/// A whole cluster by its commands alone, and the exit codes of status.
+/// Operates a cluster using only the CLI, and checks the exit codes of `status`.
 #[test]
 fn an_operator_at_work() {
     run("program::an_operator_at_work", async |scenario| {
@@ -190,7 +190,7 @@ fn an_operator_at_work() {
         for index in 0..3 {
             let node = cluster.node(index)?;
             until(
-                "the node knows how many shares it needs",
+                "the node reports its unseal threshold",
                 SOON,
                 async || match node.status().await {
                     Ok(status) if status.threshold == 3 => Ok(()),
@@ -232,13 +232,13 @@ fn an_operator_at_work() {
         ensure(at(2, None)?.code(&["status"])? == Some(2), || {
             "status after seal".into()
         })?;
-        // Errors of the caller's side exit 1; a server that says no, 2.
+        // A local error exits with 1, and an error from the server with 2.
         let nobody = User {
             address: format!("https://{}", free_address()),
             ..at(0, None)?
         };
         ensure(nobody.code(&["status"])? == Some(1), || {
-            "status of nobody".into()
+            "status of an unreachable server".into()
         })?;
         let stranger = User {
             ca: None,

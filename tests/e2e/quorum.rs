@@ -1,5 +1,5 @@
-//! What a node says of itself while it can't serve: without a quorum, and once the cluster has removed
-//! it. Every protocol says the same.
+//! A node that has no quorum or was removed from the cluster reports this consistently over every
+//! protocol.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use crate::http_client::Http;
 use crate::program::User;
 use crate::{ensure, others, run, text, three};
 
-/// A node notices that its quorum is gone within this: three seconds of silence, and room.
+/// The time limit for detecting a lost quorum: three seconds of silence, plus a margin.
 const NOTICES: Duration = Duration::from_secs(10);
 
-/// Two of three nodes die. The last one says so over every protocol, names its members by what it knew, and
-/// serves again once one of them is back.
+/// Two of three nodes die. The survivor reports the lost quorum over every protocol, lists its last
+/// known members, and serves again once one node returns.
 ///
-/// Planted bug: health goes by the leader that raft names. Caught: a follower of a dead leader was a
-/// standby for ever.
+/// Fails if health relies on Raft's last known leader, which would keep a dead leader's follower a
+/// standby forever.
 #[test]
 fn a_node_without_a_quorum_says_so_everywhere() {
     run(
@@ -26,7 +26,7 @@ fn a_node_without_a_quorum_says_so_everywhere() {
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let active = cluster.wait_active().await?;
-            // Once a follower of a dead leader is left, once a leader whose followers are dead.
+            // The survivor is first a follower, and then the leader.
             for left in [(active + 1) % 3, active] {
                 let dead = others(left);
                 for index in dead {
@@ -41,13 +41,13 @@ fn a_node_without_a_quorum_says_so_everywhere() {
                 cluster.restart(dead[1]).await?;
                 cluster.unseal(dead[1]).await?;
                 cluster.wait_complete().await?;
-                scenario.say(format!("node {left} was left, and said so"));
+                scenario.say(format!("node {left} survived and reported the lost quorum"));
                 if cluster.wait_active().await? != active {
                     let now = cluster.wait_active().await?;
                     until("the first one leads again", SOON, async || {
                         let _ = cluster.root_at(now)?.step_down().await;
                         let leads = cluster.wait_active().await? == active;
-                        ensure(leads, || "another one".into())
+                        ensure(leads, || "another node is active".into())
                     })
                     .await?;
                 }
@@ -57,10 +57,10 @@ fn a_node_without_a_quorum_says_so_everywhere() {
     );
 }
 
-/// What health, status and the command line say, within the time that it takes to notice.
+/// Checks that health checks, seal status and the CLI all report whether the node can serve.
 async fn says(cluster: &ServerCluster, index: usize, serves: bool) -> Outcome<()> {
     let node = cluster.node(index)?;
-    until("every protocol says it", NOTICES, async || {
+    until("every protocol reports the state", NOTICES, async || {
         let ready = node.health("tenure.ready").await.map_err(text)?;
         let wanted = if serves {
             Health::Serving
@@ -104,7 +104,7 @@ fn user(cluster: &ServerCluster, index: usize) -> Outcome<User<'_>> {
     })
 }
 
-/// Operators see who the members are just when nothing else goes. A stranger doesn't.
+/// Checks that operators can list members without a quorum, and that an invalid token cannot.
 async fn lists_members(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let path = "sys/storage/raft/configuration";
     let mut http = Http::to(cluster, index, cluster.root().expose()).await?;
@@ -131,10 +131,11 @@ async fn lists_members(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     ensure(said.contains("no quorum"), || said)
 }
 
-/// A removed node says so for good: while it runs, and after a restart, when nobody but the cluster
-/// can tell it.
+/// A removed node keeps reporting its removal, even if it was down at the time and can only learn
+/// of it from the cluster.
 ///
-/// Planted bug: the leader refuses it without a word. Caught: it said that there is no quorum.
+/// Fails if the leader rejects the node without giving the reason, so that it reports a lost quorum
+/// instead.
 #[test]
 fn a_removed_node_says_so_for_good() {
     run(
@@ -143,7 +144,8 @@ fn a_removed_node_says_so_for_good() {
             let mut cluster = three(scenario).await?;
             let active = cluster.wait_active().await?;
             let [one, other] = others(active);
-            // The one that is away first: two that are left need both to take one out.
+            // Remove the stopped node first, because a two-node cluster needs both members to
+            // remove one.
             for (removed, is_away) in [(one, true), (other, false)] {
                 if is_away {
                     cluster.node_mut(removed)?.kill();
@@ -164,7 +166,7 @@ fn a_removed_node_says_so_for_good() {
                 }
                 is_removed(&cluster, removed).await?;
                 scenario.say(format!(
-                    "{name} knows (away when it was removed: {is_away})"
+                    "{name} reports its removal (down at the time: {is_away})"
                 ));
             }
             cluster.wait_writable(SOON).await

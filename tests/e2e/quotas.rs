@@ -1,5 +1,5 @@
-//! Quotas through the whole cluster: rate limits of each node by address, and lease-count quotas
-//! that no race and no change of leader exceeds.
+//! Quotas in a cluster: per-node rate limits by client address, and lease count quotas that hold
+//! under races and leader changes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::http_rows::Rows;
 use crate::{ALL, ensure, make, raw, run, seconds, text, three, wish};
 
 const LOOKUP: &str = "sys/policies/acl/default";
-/// Another address of this machine.
+/// A second local address.
 const ELSEWHERE: [u8; 4] = [127, 0, 0, 2];
 
 fn limit(name: &str, path: &str, rate: u64, interval: i64) -> RateLimit {
@@ -30,7 +30,7 @@ fn limit(name: &str, path: &str, rate: u64, interval: i64) -> RateLimit {
     }
 }
 
-/// Reads of the limited path through a node until one is refused: how many were served.
+/// Reads the limited path until a request is rejected, and returns how many succeeded.
 async fn served(http: &mut Http) -> Outcome<u32> {
     for count in 0..100 {
         match http.ask("GET", LOOKUP, "").await? {
@@ -44,8 +44,8 @@ async fn served(http: &mut Http) -> Outcome<u32> {
     Err("nothing is limited".into())
 }
 
-/// semantics.md 12, rate limit: each node counts for itself, by address, before it knows a token;
-/// a change acts at once.
+/// Each node counts requests separately, by client address and before the token lookup. Changes
+/// apply immediately.
 #[test]
 fn a_rate_limit_is_by_node_and_address() {
     run(
@@ -55,7 +55,7 @@ fn a_rate_limit_is_by_node_and_address() {
             let root = cluster.root();
             for (round, rate) in [3_u32, 5].into_iter().enumerate() {
                 let writer = cluster.root_at(round)?;
-                // The longest path decides: the wide one isn't asked.
+                // Only the quota with the longest matching path applies.
                 writer
                     .write_rate_limit(limit("wide", "sys/policies", 1, 600))
                     .await
@@ -64,7 +64,7 @@ fn a_rate_limit_is_by_node_and_address() {
                 writer.write_rate_limit(written).await.map_err(text)?;
                 for index in ALL {
                     let reader = cluster.root_at(index)?;
-                    // A read shows what is acknowledged: from then on this node has the change.
+                    // Reads are linearizable, so after this one the node has applied the change.
                     let shown = reader.read_rate_limit("narrow").await.map_err(text)?;
                     ensure(shown.rate == u64::from(rate), || format!("{shown:?}"))?;
                     let mut http = Http::to(&cluster, index, root.expose()).await?;
@@ -72,15 +72,15 @@ fn a_rate_limit_is_by_node_and_address() {
                     ensure(count == rate, || {
                         format!("node {index}: {count}, not {rate}")
                     })?;
-                    // Another connection is the same client; a stranger is limited before anyone
-                    // looks at its token.
+                    // A new connection from the same address is the same client. The limit applies
+                    // before its token is checked.
                     let mut again = Http::to(&cluster, index, "made-up").await?;
                     again.ask("GET", LOOKUP, "").await?.must_be(429)?;
                     let mut other = Http::from(&cluster, ELSEWHERE, index, root.expose()).await?;
                     let count = served(&mut other).await?;
                     ensure(count == rate, || format!("elsewhere at {index}: {count}"))?;
                     limited_over_grpc(&cluster, index).await?;
-                    // What isn't covered isn't limited, nor what must always answer.
+                    // Uncovered paths and always-exempt endpoints are not limited.
                     http.ask("GET", "auth/token/lookup-self", "")
                         .await?
                         .must_be(200)?;
@@ -123,7 +123,7 @@ async fn limited_over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()>
     )
 }
 
-/// Exempt paths, and headers that tell the limit.
+/// Checks exempt paths and the rate limit response headers.
 async fn exempt_and_told(cluster: &ServerCluster) -> Outcome<()> {
     let root = cluster.client()?;
     root.write_quota_config(None, Some(true))
@@ -168,8 +168,8 @@ fn lease(path: &str) -> GrantLeaseRequest {
     }
 }
 
-/// Grants as fast as it can, as often as `times`; how many were served. With `lost`, calls may
-/// come to nothing.
+/// Tries to grant `times` leases and returns how many succeeded. With `allow_errors`, any error is
+/// tolerated.
 async fn grants(client: Client, path: &str, times: usize, lost: bool) -> Outcome<u64> {
     let mut served = 0;
     for _ in 0..times {
@@ -195,11 +195,11 @@ async fn counted(root: &Client, name: &str) -> Outcome<()> {
             Err(error) => Err(error.to_string()),
         }
     };
-    until("the quota has counted", SOON, done).await
+    until("the quota has counted existing leases", SOON, done).await
 }
 
-/// semantics.md 4, lease count quota: raced over three nodes it is never exceeded; what was there
-/// before it is counted; what ends makes room; a sibling's path isn't touched.
+/// A lease count quota is never exceeded by races across three nodes. It counts existing leases,
+/// releases revoked ones, and does not affect sibling paths.
 #[test]
 fn a_lease_count_is_exact_over_all_nodes() {
     run(
@@ -229,8 +229,8 @@ fn a_lease_count_is_exact_over_all_nodes() {
                 format!("{served} served, {listed} listed: {quota:?}")
             })?;
             let beside = grants(client(1)?, "racer", 3, false).await?;
-            ensure(beside == 3, || format!("{beside} of 3 beside it"))?;
-            // What is revoked makes room, with its clean-up at the latest.
+            ensure(beside == 3, || format!("{beside} of 3 under a sibling path"))?;
+            // Revoked leases free capacity, at the latest when they are cleaned up.
             root.revoke_prefix("race/old").await.map_err(text)?;
             let room = || async {
                 match root.read_lease_count("race").await {
@@ -239,10 +239,10 @@ fn a_lease_count_is_exact_over_all_nodes() {
                     Err(error) => Err(error.to_string()),
                 }
             };
-            until("the revoked are given back", SOON, room).await?;
+            until("the revoked leases are released", SOON, room).await?;
             let again = grants(client(2)?, "race/new", 10, false).await?;
             ensure(again == 7, || format!("{again}, not 7"))?;
-            // With their token all of them go.
+            // Revoking the owner releases all its leases.
             cluster
                 .root_at(1)?
                 .revoke_token(&owner)
@@ -255,12 +255,13 @@ fn a_lease_count_is_exact_over_all_nodes() {
                     Err(error) => Err(error.to_string()),
                 }
             };
-            until("all are given back", SOON, empty).await
+            until("all leases are released", SOON, empty).await
         },
     );
 }
 
-/// The leader is killed during the race: the counter is what is stored, and within the quota.
+/// The leader is killed during a race. The counter still matches the stored leases and is within
+/// the quota.
 #[test]
 fn a_change_of_leader_loses_no_count() {
     run(
@@ -305,8 +306,8 @@ fn a_change_of_leader_loses_no_count() {
     );
 }
 
-/// semantics.md 4: count and list of irrevocable leases, revoke-force, sync=false; and who holds the
-/// most leases.
+/// Covers lease counts by token, path and role, irrevocable leases, `revoke-force` and
+/// `sync=false`.
 #[test]
 fn leases_are_counted_by_who_holds_them() {
     run(

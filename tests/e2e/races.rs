@@ -1,4 +1,4 @@
-//! Many clients at once, over all nodes, about one token.
+//! Concurrent operations on one token, through all nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,14 +15,14 @@ use crate::{ensure, make, run, text, three, wish};
 
 const CLIENTS: usize = 16;
 const RENEWERS: usize = 256;
-/// Uses of the tokens that outlive an active node: enough for many before its death and after.
+/// The use limit in the failover test, high enough for many uses before and after the kill.
 const FAILOVER_USES: u32 = 300;
-/// A client asks again so long after an answer that it didn't get.
+/// The delay before a client retries a failed call.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// A token of N uses, used by 16 clients through all nodes as often as they can: N succeed.
+/// Sixteen clients race to use a token with N uses through all nodes. Exactly N calls succeed.
 ///
-/// Planted bug: a resolver that finds no conflict. Caught: a token of one use was used twice.
+/// Fails if the resolver misses conflicts.
 #[test]
 fn uses_are_counted_over_all_nodes() {
     run("races::uses_are_counted_over_all_nodes", async |scenario| {
@@ -48,7 +48,7 @@ fn uses_are_counted_over_all_nodes() {
     });
 }
 
-/// Each client uses the token until it is refused; how often it was accepted in all.
+/// Each client uses the token until it is rejected. Returns the total number of successful calls.
 async fn race(cluster: &ServerCluster, token: &Secret) -> Outcome<u32> {
     let barrier = Arc::new(Barrier::new(CLIENTS));
     let mut clients = JoinSet::new();
@@ -74,9 +74,8 @@ async fn race(cluster: &ServerCluster, token: &Secret) -> Outcome<u32> {
     Ok(used)
 }
 
-/// The same while the active node is killed in the middle: no more than N calls are served, and no
-/// use is lost that no unanswered call can have had. Then the token is over on all nodes, that one
-/// included.
+/// The active node is killed during the race. At most N calls succeed, and every other use is
+/// explained by a call with an unknown outcome. Afterwards, all nodes reject the token.
 #[test]
 fn uses_are_counted_across_a_killed_leader() {
     run(
@@ -118,27 +117,27 @@ fn uses_are_counted_across_a_killed_leader() {
     );
 }
 
-/// What became of a race through which the active node was killed.
+/// The outcome of a race during which the active node was killed.
 #[derive(Debug)]
 struct Killed {
     /// Calls that were served before the kill.
     before: u32,
-    /// All that were served.
+    /// Total number of calls served.
     served: u32,
-    /// Calls of which nobody knows.
+    /// Calls with an unknown outcome.
     unanswered: u32,
-    /// The node.
+    /// The index of the killed node.
     victim: usize,
 }
 
-/// Clients of all nodes use the token until it is refused; the active node is killed once a
-/// quarter of the uses is gone.
+/// Clients on all nodes use the token until it is rejected. The active node is killed after a
+/// quarter of the uses.
 async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<Killed> {
     let victim = cluster.wait_active().await?;
     let (served, unanswered) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
-        // Each begins with another node, and goes to the next when that one is gone.
+        // Each client starts at a different node, and moves to the next on failure.
         let order: Vec<usize> = (0..3).map(|step| (number + step) % 3).collect();
         let mut single = Vec::new();
         for index in order {
@@ -166,8 +165,7 @@ async fn killed_race(cluster: &mut ServerCluster, token: &Secret) -> Outcome<Kil
     })
 }
 
-/// Uses the token through one node after the other until it is refused, and counts what was served
-/// and what got no answer.
+/// Uses the token until it is rejected, switching nodes on failure. Counts served and failed calls.
 async fn use_up(nodes: Vec<Client>, counters: (Arc<AtomicU32>, Arc<AtomicU32>)) -> Outcome<()> {
     let (served, unanswered) = counters;
     let end = Instant::now() + SOON;
@@ -177,7 +175,7 @@ async fn use_up(nodes: Vec<Client>, counters: (Arc<AtomicU32>, Arc<AtomicU32>)) 
                 Ok(_) if served.fetch_add(1, Ordering::SeqCst) < FAILOVER_USES => {}
                 Ok(_) => return Ok(()),
                 Err(error) if refused_token(&error) => return Ok(()),
-                Err(error) if Instant::now() >= end => return Err(format!("no answer: {error}")),
+                Err(error) if Instant::now() >= end => return Err(format!("calls keep failing: {error}")),
                 Err(_) => {
                     unanswered.fetch_add(1, Ordering::SeqCst);
                     break;
@@ -186,13 +184,13 @@ async fn use_up(nodes: Vec<Client>, counters: (Arc<AtomicU32>, Arc<AtomicU32>)) 
         }
         tokio::time::sleep(AGAIN).await;
     }
-    Err("there is no node to ask".to_owned())
+    Err("no nodes were given".to_owned())
 }
 
-/// Clients renew one token through all nodes at once: each write conflicts with all others, none
-/// of them is refused for it, and they don't keep the active node from leading.
+/// Many clients renew one token through all nodes at once. Every write conflicts with every other,
+/// but all succeed and the load causes no election.
 ///
-/// Planted bug: they try again at once, however often. Caught: calls met their deadline.
+/// Fails if conflicts are retried without backoff, which makes calls miss their deadline.
 #[test]
 fn renewals_of_one_token_all_succeed() {
     run(
@@ -226,10 +224,10 @@ fn renewals_of_one_token_all_succeed() {
     );
 }
 
-/// Children are made through all nodes while their parent is revoked: whichever came first,
-/// no child lives afterwards.
+/// Children are created through all nodes while their parent is revoked. In either order, no child
+/// remains valid.
 ///
-/// Planted bug: a resolver that finds no conflict. Caught in round 6: a child lived on.
+/// Fails if the resolver misses conflicts.
 #[test]
 fn no_child_survives_its_parent() {
     run("races::no_child_survives_its_parent", async |scenario| {
@@ -247,9 +245,9 @@ fn no_child_survives_its_parent() {
                 }
             }
         }
-        scenario.say(format!("{born} children were born in time, none survived"));
+        scenario.say(format!("{born} children were created before the revocation, and none survived"));
         ensure(born > 0, || {
-            "no child was ever born: the race proves nothing".into()
+            "no child was created, so the race tested nothing".into()
         })
     });
 }
@@ -269,7 +267,7 @@ async fn revoke_while_bearing(
     }
     let revoker = cluster.root_at(round % cluster.nodes.len())?;
     barrier.wait().await;
-    // Let some be born first, more in later rounds.
+    // Let some children be created first, more in later rounds.
     tokio::time::sleep(Duration::from_millis(3 * (round as u64 % 12))).await;
     revoker.revoke_token(parent).await.map_err(text)?;
     let mut children = Vec::new();
@@ -279,7 +277,7 @@ async fn revoke_while_bearing(
     Ok(children)
 }
 
-/// Makes children until the parent is refused.
+/// Creates children until the parent is rejected.
 async fn bear(parent: Client, barrier: Arc<Barrier>) -> Outcome<Vec<Secret>> {
     barrier.wait().await;
     let mut children = Vec::new();
@@ -290,11 +288,11 @@ async fn bear(parent: Client, barrier: Arc<Barrier>) -> Outcome<Vec<Secret>> {
             Err(error) => return Err(format!("create a child: {error}")),
         }
     }
-    Err("the parent was never refused".to_owned())
+    Err("the parent was never rejected".to_owned())
 }
 
-/// Shares, seals and unseals repeated and raced on all nodes: at most one node is active at
-/// any look, and the cluster serves in the end.
+/// Seals and unseals race on all nodes. At most one node is active at any time, and the cluster
+/// recovers.
 #[test]
 fn unseal_and_seal_raced() {
     run("races::unseal_and_seal_raced", async |scenario| {
@@ -308,7 +306,8 @@ fn unseal_and_seal_raced() {
                 let shares = keys.shares.clone();
                 hands.spawn(async move {
                     if number < 3 {
-                        // Sealing the active node hands over first; what it says doesn't matter.
+                        // Sealing the active node transfers leadership first. The result is
+                        // irrelevant here.
                         let _ = root.seal().await;
                     }
                     for share in shares.iter().cycle().skip(number).take(10) {
@@ -318,7 +317,7 @@ fn unseal_and_seal_raced() {
             }
             while !hands.is_empty() {
                 let actives = cluster.actives().await;
-                // Two looks aren't at the same moment: only two that both serve count.
+                // Nodes are polled one at a time, so confirm that both are really active.
                 if actives.len() > 1 {
                     one_term(&cluster, &actives).await?;
                 }
@@ -345,8 +344,8 @@ fn unseal_and_seal_raced() {
     });
 }
 
-/// Two nodes said that they were active: a hand-over between the looks explains it once,
-/// not again and again.
+/// Two nodes reported being active. A transfer between polls can explain that once, but not
+/// repeatedly.
 async fn one_term(cluster: &ServerCluster, actives: &[usize]) -> Outcome<()> {
     for _ in 0..20 {
         let mut still = 0;

@@ -1,4 +1,4 @@
-//! gRPC below the SDK: any method, any bytes, any metadata.
+//! Raw gRPC calls that bypass the SDK, with arbitrary methods, bytes and metadata.
 
 use prost::bytes::{Buf, BufMut, Bytes};
 use tenure_tests::server_cluster::{Outcome, ServerCluster};
@@ -47,7 +47,7 @@ impl Decoder for Plain {
     }
 }
 
-/// A channel to one node of a cluster, over TLS.
+/// Returns a TLS channel to one node.
 pub fn channel(cluster: &ServerCluster, index: usize) -> Outcome<Channel> {
     let ca = Certificate::from_pem(cluster.authority.pem());
     let endpoint = Endpoint::from_shared(cluster.node(index)?.url()).map_err(text)?;
@@ -57,7 +57,7 @@ pub fn channel(cluster: &ServerCluster, index: usize) -> Outcome<Channel> {
     Ok(endpoint.connect_lazy())
 }
 
-/// Calls a method with the bytes of a message; `token` goes into the metadata if there is one.
+/// Calls a method with an encoded message, and sends `token` as a bearer token if given.
 pub async fn call(
     channel: &Channel,
     path: &str,
@@ -68,7 +68,7 @@ pub async fn call(
     Ok(answer.into_inner())
 }
 
-/// The same with more metadata; gives that of the answer, too.
+/// Like [`call`], with extra request metadata. Also returns the response metadata.
 pub async fn call_with(
     channel: &Channel,
     path: &str,
@@ -81,7 +81,7 @@ pub async fn call_with(
     request.set_timeout(std::time::Duration::from_secs(10));
     if let Some(token) = token {
         let value = format!("Bearer {token}").parse();
-        let value = value.map_err(|_| Status::internal("the test's token is no header"))?;
+        let value = value.map_err(|_| Status::internal("the token is not a valid header value"))?;
         request.metadata_mut().insert("authorization", value);
     }
     client
@@ -90,7 +90,7 @@ pub async fn call_with(
         .map_err(|error| Status::unavailable(format!("connect: {error}")))?;
     let path = http::uri::PathAndQuery::try_from(path).map_err(|_| Status::internal("path"))?;
     if path.as_str().ends_with("/Watch") {
-        // It goes on: its first message is its answer.
+        // A watch never finishes, so treat its first message as the response.
         let mut stream = client
             .server_streaming(request, path, Plain)
             .await?
@@ -102,8 +102,8 @@ pub async fn call_with(
     client.unary(request, path, Plain).await
 }
 
-/// The reason of a refusal, and whether it may have been applied: every refusal of ours says
-/// both, in an `ErrorInfo` of our domain.
+/// Returns an error's reason and whether it may have been applied. Every Tenure error carries both
+/// in an `ErrorInfo`.
 pub fn details(status: &Status) -> Outcome<(String, String)> {
     let details = status.get_error_details();
     let info = details
@@ -119,7 +119,7 @@ pub fn details(status: &Status) -> Outcome<(String, String)> {
     Ok((info.reason.clone(), applied))
 }
 
-/// Every method of the public services, as reflection names them: `/package.Service/Method`.
+/// Returns every method of the public services as `/package.Service/Method`.
 pub fn methods() -> Vec<String> {
     let pool = prost_reflect::DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET);
     let pool = pool.expect("our descriptors");

@@ -1,5 +1,5 @@
-//! A node that becomes active reads no leases, however many there are: what it reads is counted,
-//! up to the moment at which its expiration manager has cleared away what is due.
+//! A node does not read every lease when it becomes active. The test counts the rows that it reads
+//! until its expiration manager has cleaned up an expired lease.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use tenure_tests::server_cluster::{
 use crate::http_client::Http;
 use crate::{ensure, run, seconds, text};
 
-/// Live leases.
+/// Number of valid leases.
 const LEASES: usize = 2_000;
-/// Rows that a node may read to become active beside the events of the last minute, of which there is
-/// one for each of these leases: it counts them, to keep them within their bounds.
+/// The rows that a node may read during activation, excluding the last minute's events. It reads
+/// those (one per lease) to enforce the event size limit.
 const ROWS_MAX: u64 = 200;
-/// Calls under way at once while leases are granted.
+/// Number of concurrent grants.
 const WORKERS: usize = 32;
 
-/// Three nodes whose active one is killed, and one that is killed and started again.
+/// Covers failover in a three-node cluster and the restart of a single node.
 ///
-/// Planted bug: the manager reads the whole time index when it starts. Caught: 4,019 rows with 2,000
-/// leases, where 2,018 are right.
+/// Fails if the expiration manager reads the whole expiry index at startup, which takes about 4,000
+/// rows instead of 2,000.
 #[test]
 fn a_node_that_becomes_active_reads_no_leases() {
     run(
@@ -49,8 +49,8 @@ fn a_node_that_becomes_active_reads_no_leases() {
     );
 }
 
-/// The rows that another node, or the same one in its next process, reads until it has cleared
-/// away what was due.
+/// Kills the active node, and returns how many rows the next active node reads until it has cleaned
+/// up an expired lease.
 async fn become_active(cluster: &mut ServerCluster) -> Outcome<u64> {
     let active = cluster.wait_active().await?;
     let root = cluster.client()?;
@@ -71,7 +71,7 @@ async fn become_active(cluster: &mut ServerCluster) -> Outcome<u64> {
     };
     let node = cluster.node(next)?;
     until(
-        "the lease that is due is cleared away",
+        "the expired lease is cleaned up",
         SOON,
         async || match shown(node, CLEARED).await? {
             0 => Err("not yet".to_owned()),
@@ -79,7 +79,7 @@ async fn become_active(cluster: &mut ServerCluster) -> Outcome<u64> {
         },
     )
     .await?;
-    // The gauges follow.
+    // The metrics update asynchronously.
     tokio::time::sleep(Duration::from_millis(200)).await;
     let before = before.get(next).copied().unwrap_or_default();
     Ok(shown(node, ROWS_READ).await? - before)
@@ -88,7 +88,7 @@ async fn become_active(cluster: &mut ServerCluster) -> Outcome<u64> {
 const ROWS_READ: &str = "tenure_state_rows_read_total";
 const CLEARED: &str = "tenure_expiration_lateness_seconds_count{kind=\"lease\"}";
 
-/// A metric of a node; 0 if it doesn't show it yet.
+/// Returns the value of a node's metric, or 0 if it is not exported yet.
 pub(crate) async fn shown(node: &ServerNode, metric: &str) -> Outcome<u64> {
     let mut http = Http::plain(node.metrics, "").await?;
     let answer = http.send("GET", "/metrics", "", "").await?.must_be(200)?;

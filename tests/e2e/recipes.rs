@@ -1,4 +1,5 @@
-//! Follows the pages of `docs/` that are recipes: every request of a page, in its order, each at another node.
+//! Runs the guides in `docs/`. Each request in a guide is sent in order, rotating through the
+//! nodes.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +8,15 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use crate::ensure;
 use crate::http_client::Http;
 
-/// Sends what the page shows in its ```` ```http ```` blocks. A line `# name = place.in.the.answer` keeps a value,
-/// which later requests repeat as `{{name}}`, and `# refused: 403` says that the request must fail. Gives the values
-/// that were kept.
+/// Sends the requests in a page's ```` ```http ```` blocks, and returns the saved variables.
+///
+/// A line `# name = path.in.response` saves a value, which later requests use as `{{name}}`. A line
+/// `# refused: 403` expects that status.
 pub async fn follow(cluster: &ServerCluster, page: &str) -> Outcome<BTreeMap<String, String>> {
     follow_with(cluster, page, &[]).await
 }
 
-/// The same where other systems have given some of the values.
+/// Like [`follow`], with some variables predefined.
 pub async fn follow_with(
     cluster: &ServerCluster,
     page: &str,

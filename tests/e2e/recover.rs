@@ -1,4 +1,4 @@
-//! The way back when the quorum is gone for good.
+//! Recovery after the permanent loss of a quorum.
 
 use std::process::Output;
 
@@ -9,7 +9,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster};
 use crate::streams::granted;
 use crate::{ensure, make, run, text, three, wish};
 
-/// `tenure operator raft recover` for a node, with nobody to ask.
+/// Runs `tenure operator raft recover` non-interactively on a node's data directory.
 fn recover(cluster: &ServerCluster, index: usize, flags: &[&str]) -> Outcome<Output> {
     let mut command = tenure_tests::command(&cluster.options.binary);
     command.args(["operator", "raft", "recover"]).args(flags);
@@ -27,8 +27,8 @@ fn refused(output: &Output, why: &str) -> Outcome<()> {
     })
 }
 
-/// Two of three nodes are gone for good. The third, stopped, is made the only member: it has all that was
-/// acknowledged while it was there, takes writes, and lets the others in again as new nodes.
+/// Two of three nodes are lost permanently, and the third is recovered as the only member. It has
+/// every write that it replicated, accepts new ones, and lets the others join as new nodes.
 #[test]
 fn a_survivor_goes_on_alone() {
     run("recover::a_survivor_goes_on_alone", async |scenario| {
@@ -85,7 +85,7 @@ fn a_survivor_goes_on_alone() {
             outcome.as_ref().is_err_and(|error| error.is_compacted()),
             || format!("the watch skipped the lost writes silently: {outcome:?}"),
         )?;
-        scenario.say("the survivor serves alone");
+        scenario.say("the survivor serves as the only member");
         for index in &lost {
             cluster.restart(*index).await?;
             cluster.unseal(*index).await?;
@@ -95,7 +95,7 @@ fn a_survivor_goes_on_alone() {
             node.accepts(&token).await?;
             node.accepts(&after).await?;
         }
-        // No id is given twice, so that no old vote counts.
+        // Node IDs are never reused, so that old votes cannot count.
         let members = cluster.members().await?.members;
         let known = members
             .iter()

@@ -1,4 +1,4 @@
-//! Reflection: a client that knows only an address finds the API and uses it.
+//! gRPC reflection lets a client that knows only an address discover and use the API.
 
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Value};
@@ -12,8 +12,7 @@ use crate::{ensure, raw, run, start, text};
 
 const TOKENS: &str = "/tenure.v1.TokenService/";
 
-/// A client without our descriptors: it asks reflection, builds messages from what it is
-/// told, makes a token and looks it up.
+/// A client without compiled descriptors uses reflection to create a token and look it up.
 #[test]
 fn a_generic_client_uses_reflection() {
     run(
@@ -75,11 +74,11 @@ fn a_generic_client_uses_reflection() {
             let made =
                 DynamicMessage::decode(create.output(), answer.map_err(text)?).map_err(text)?;
             let auth = made.get_field_by_name("auth").ok_or("no auth")?;
-            let auth = auth.as_message().ok_or("auth is no message")?;
+            let auth = auth.as_message().ok_or("auth is not a message")?;
             let token = auth
                 .get_field_by_name("client_token")
                 .ok_or("no client_token")?;
-            let token = token.as_str().ok_or("client_token is no text")?.to_owned();
+            let token = token.as_str().ok_or("client_token is not a string")?.to_owned();
 
             let lookup = method("LookupSelf")?;
             let path = format!("{TOKENS}LookupSelf");
@@ -88,7 +87,7 @@ fn a_generic_client_uses_reflection() {
                 .map_err(text)?;
             let found = DynamicMessage::decode(lookup.output(), answer).map_err(text)?;
             let info = found.get_field_by_name("token").ok_or("no token")?;
-            let info = info.as_message().ok_or("token is no message")?;
+            let info = info.as_message().ok_or("token is not a message")?;
             let name = info
                 .get_field_by_name("display_name")
                 .ok_or("no display_name")?;
@@ -117,10 +116,10 @@ async fn reflect(
         .message()
         .await
         .map_err(text)?;
-    next.ok_or_else(|| "reflection says nothing".to_owned())
+    next.ok_or_else(|| "reflection sent no response".to_owned())
 }
 
-/// Tools that were built before version 1 ask in v1alpha.
+/// Older tools use the v1alpha reflection service.
 #[test]
 fn reflection_speaks_v1alpha_too() {
     use tonic_reflection::pb::v1alpha::{
@@ -148,7 +147,7 @@ fn reflection_speaks_v1alpha_too() {
     });
 }
 
-/// Asks for the file of a symbol and for all that it imports.
+/// Fetches the file that defines a symbol, and all its imports.
 async fn learn(
     channel: &tonic::transport::Channel,
     pool: &mut DescriptorPool,

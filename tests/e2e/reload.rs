@@ -1,12 +1,12 @@
-//! SIGHUP: what a running server takes over from its configuration, and what it says of the rest.
+//! Configuration reload on SIGHUP.
 
 use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
 
 use crate::http_client::Http;
 use crate::{ensure, run, start, text};
 
-/// The level of the log, lifetimes and the limits of a listener change while it serves; what takes a
-/// restart is named; a file that is no good changes nothing.
+/// The log level, TTL limits and listener limits change without a restart. Changes that need one
+/// are logged, and an invalid file changes nothing.
 #[test]
 fn a_configuration_is_read_again() {
     run("reload::a_configuration_is_read_again", async |scenario| {
@@ -22,7 +22,7 @@ fn a_configuration_is_read_again() {
             http.ask("POST", "auth/token/create", body).await
         };
         ensure(create(&cluster, &large).await?.status != 413, || {
-            "too large before".into()
+            "the request was too large before the reload".into()
         })?;
         let path = cluster.node(0)?.config();
         let old = std::fs::read_to_string(&path).map_err(text)?;
@@ -55,7 +55,7 @@ fn a_configuration_is_read_again() {
 
 async fn says(cluster: &mut ServerCluster, what: &str) -> Outcome<()> {
     let path = cluster.node_mut(0)?.process()?.stderr().to_owned();
-    until(&format!("the log says {what:?}"), SOON, async || {
+    until(&format!("the log contains {what:?}"), SOON, async || {
         let log = std::fs::read_to_string(&path).map_err(text)?;
         ensure(log.contains(what), || "not yet".into())
     })

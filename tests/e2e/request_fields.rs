@@ -1,4 +1,5 @@
-//! A request does what it says, or reports what it left out: over HTTP, over gRPC and in the CLI.
+//! Every request field is either applied, rejected or reported as ignored, over HTTP, over gRPC and
+//! in the CLI.
 
 use std::process::Output;
 

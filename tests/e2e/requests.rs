@@ -1,4 +1,5 @@
-//! One request, sent many times at once: it acts once, and everybody is told the same.
+//! Request IDs: a request that is sent many times concurrently is applied once, and every caller
+//! gets the same response.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ const REQUESTS: usize = 40;
 
 /// Twelve clients send the same requests through all nodes at the same time.
 ///
-/// Planted bug: the absence of a kept answer doesn't count as read. Caught in the first round.
+/// Fails if a missing idempotency record is left out of the read set.
 #[test]
 fn one_request_raced_acts_once() {
     run("requests::one_request_raced_acts_once", async |scenario| {
@@ -33,8 +34,8 @@ fn one_request_raced_acts_once() {
     });
 }
 
-/// The same while the active node is killed: the clients go on with the same ids elsewhere.
-/// A request whose answer died with the node is not carried out again.
+/// The active node is killed, and clients retry with the same IDs on other nodes. A request whose
+/// response was lost is not applied again.
 #[test]
 fn one_request_acts_once_across_a_killed_leader() {
     run(
@@ -66,7 +67,7 @@ fn one_request_acts_once_across_a_killed_leader() {
 struct Storm {
     round: usize,
     clients: JoinSet<Outcome<Vec<String>>>,
-    /// Reached by all clients after a quarter of their requests.
+    /// All clients reach this barrier after a quarter of their requests.
     under_way: Arc<Barrier>,
 }
 
@@ -82,7 +83,8 @@ impl Storm {
                 let mut given = Vec::new();
                 for number in 0..REQUESTS {
                     if number == REQUESTS / 4 {
-                        // Nobody waits for the others here: only the test does for all.
+                        // Only the test waits at this barrier, so clients reach it in a separate
+                        // task.
                         let under_way = Arc::clone(&under_way);
                         tokio::spawn(async move { under_way.wait().await });
                     }
@@ -104,7 +106,7 @@ impl Storm {
         all.map(drop).map_err(text)
     }
 
-    /// All clients were given the same, and nothing else was made.
+    /// Checks that all clients received the same IDs and that nothing extra was created.
     async fn finish(mut self, cluster: &ServerCluster) -> Outcome<()> {
         let round = self.round;
         let mut first: Option<Vec<String>> = None;
@@ -113,7 +115,7 @@ impl Storm {
             let first = first.get_or_insert_with(|| given.clone());
             let differs = first.iter().zip(&given).position(|(a, b)| a != b);
             ensure(differs.is_none(), || {
-                format!("round {round}: request {differs:?} acted more than once")
+                format!("round {round}: request {differs:?} was applied more than once")
             })?;
         }
         let client = cluster.client()?.with_retry_window(SOON);
@@ -121,7 +123,7 @@ impl Storm {
         ensure(leases == REQUESTS as u64 / 2, || {
             format!("round {round}: {leases} leases")
         })?;
-        // Root, and what the rounds made.
+        // The root token, plus the tokens from all rounds so far.
         let (tokens, expected) = (count_tokens(&client).await?, 1 + (round + 1) * REQUESTS / 2);
         ensure(tokens == expected, || {
             format!("round {round}: {tokens} tokens, not {expected}")
@@ -133,7 +135,7 @@ fn path(round: usize) -> String {
     format!("storm/{round}")
 }
 
-/// Sends one request, a token or a lease by turns, and gives the id of what it made.
+/// Creates a token or a lease, alternately, and returns its ID.
 async fn send(client: &Client, round: usize, number: usize) -> Result<String, Error> {
     let request_id = format!("storm-{round}-{number}");
     if number.is_multiple_of(2) {
@@ -166,11 +168,8 @@ async fn count_tokens(client: &Client) -> Outcome<usize> {
     }
 }
 
-/// A kept answer is for who may still make the call, and a first try that changed what is there
-/// doesn't turn its repetition into another call.
-///
-/// Planted bugs: the answer is given without a look at the policies (caught: the token was told);
-/// the repetition is judged as an update (caught: it was denied).
+/// A saved response is returned only if the current policies still allow the call. A retry is
+/// authorized as the original operation, so a repeated create is not treated as an update.
 #[test]
 fn a_kept_answer_is_judged_by_the_policies_of_now() {
     run("requests::a_kept_answer_is_judged", async |scenario| {
@@ -185,14 +184,14 @@ fn a_kept_answer_is_judged_by_the_policies_of_now() {
         let (child, _) = make(&client, asked.clone()).await?;
         let (again, _) = make(&client, asked.clone()).await?;
         ensure(child.expose() == again.expose(), || {
-            "it acted twice".to_owned()
+            "the request was applied twice".to_owned()
         })?;
         let nothing = r#"path "none" { capabilities = ["deny"] }"#;
         root.write_policy("service", nothing).await.map_err(text)?;
         match client.create_token(asked).await {
             Err(error) if error.code() == Code::PermissionDenied => {}
             Err(error) => return Err(error.to_string()),
-            Ok(_) => return Err("the token was told to who may not make it any more".to_owned()),
+            Ok(_) => return Err("the saved token was returned to an unauthorized caller".to_owned()),
         }
 
         let mount = MountRequest {
@@ -213,12 +212,12 @@ fn a_kept_answer_is_judged_by_the_policies_of_now() {
         match client.write(write("write-2")).await {
             Err(error) if error.code() == Code::PermissionDenied => Ok(()),
             Err(error) => Err(error.to_string()),
-            Ok(_) => Err("what exists was written by who may only create".to_owned()),
+            Ok(_) => Err("a create-only token overwrote a secret".to_owned()),
         }
     });
 }
 
-/// Every call that takes a request id looks at it: the client sends them again because of it.
+/// Every call that accepts a request ID must honour it, because the client retries those calls.
 #[test]
 fn a_repeated_patch_makes_one_version() {
     run("requests::a_repeated_patch", async |scenario| {

@@ -1,5 +1,5 @@
-//! Processes that end and begin again: what was revoked stays revoked, what was initialised
-//! can be opened, and a hand-over survives its target.
+//! Restarts: revocations persist, an initialized node can be unsealed, and a leadership transfer
+//! survives the loss of its target.
 
 use std::fs;
 use std::io::{Read, Seek, SeekFrom};
@@ -15,18 +15,17 @@ use tenure_tests::server_cluster::{
 
 use crate::{ALL, ensure, make, others, run, text, three, wish, write_service_policy};
 
-/// Calls under way at once while tokens are made or checked.
+/// Number of concurrent calls when creating or checking tokens.
 const WORKERS: usize = 16;
 
 /// A token, and whether it must be accepted.
 type Expected = (Secret, bool);
 
-/// Tokens are revoked with and without their children, and all processes are told to end at
-/// once: from its first answer on, each node refuses what was revoked, and goes on refusing
-/// it, and accepts the orphans.
+/// Tokens are revoked with and without their children, and all nodes are shut down at once. From
+/// its first response, each node rejects the revoked tokens and accepts the orphans.
 ///
-/// What a node refuses without looking at the token's own record (a revoked ancestor whose
-/// children are not removed yet) it must load before it serves.
+/// A node must load pending tombstones before it serves, because a revoked token's children may not
+/// be cleaned up yet.
 #[test]
 fn revocations_survive_a_restart() {
     run("restart::revocations_survive_a_restart", async |scenario| {
@@ -48,7 +47,7 @@ fn revocations_survive_a_restart() {
             }
             for index in 0..nodes {
                 cluster.unseal(index).await?;
-                // At once: this node alone may be open yet.
+                // Check immediately, when this may be the only unsealed node.
                 check(&cluster, index, tokens.clone()).await?;
             }
             cluster.wait_complete().await?;
@@ -60,13 +59,14 @@ fn revocations_survive_a_restart() {
                 }
                 rounds += 1;
             }
-            scenario.say(format!("{nodes} nodes: agreed {rounds} times over"));
+            scenario.say(format!("{nodes} nodes: consistent in {rounds} rounds of checks"));
         }
         Ok(())
     });
 }
 
-/// One tree is revoked, another token is revoked alone. The revocations are the last calls.
+/// Revokes one token with its children, and another without them. The revocations are the last
+/// calls.
 async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<Expected>> {
     let root = cluster.client()?;
     let (gone, _) = make(&root, wish("gone")).await?;
@@ -92,7 +92,7 @@ async fn revoke_some(cluster: &ServerCluster) -> Outcome<Vec<Expected>> {
     Ok(tokens)
 }
 
-/// A node's answers about tokens, as shown to the tokens themselves and to root.
+/// Checks each token on one node, both with `lookup-self` and as root.
 async fn check(cluster: &ServerCluster, index: usize, tokens: Vec<Expected>) -> Outcome<()> {
     let node = cluster.node(index)?;
     let (name, root) = (node.name.clone(), cluster.root_at(index)?);
@@ -107,8 +107,7 @@ async fn check(cluster: &ServerCluster, index: usize, tokens: Vec<Expected>) -> 
     .await
 }
 
-/// Asks until there is an answer, which must be the right one. A node that has no active
-/// node yet is asked again.
+/// Checks that the token is accepted or rejected as expected. Retries while no node is active.
 async fn judge<T, F>(name: &str, good: bool, ask: impl Fn() -> F) -> Outcome<()>
 where
     F: Future<Output = Result<T, tenure_client::Error>>,
@@ -120,7 +119,7 @@ where
             Ok(_) => return Err(format!("{name} accepts a token that was revoked")),
             Err(error) if refused_token(&error) && !good => return Ok(()),
             Err(error) if refused_token(&error) => {
-                return Err(format!("{name} refuses a good token: {error}"));
+                return Err(format!("{name} rejects a valid token: {error}"));
             }
             Err(error) if Instant::now() >= end => return Err(format!("{name}: {error}")),
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
@@ -129,15 +128,15 @@ where
 }
 
 async fn ended(node: &mut ServerNode) -> Outcome<()> {
-    let what = format!("{} ends", node.name);
+    let what = format!("{} exits", node.name);
     let end = until(&what, SOON, async || {
-        node.process()?.exited().ok_or_else(|| "it runs".to_owned())
+        node.process()?.exited().ok_or_else(|| "still running".to_owned())
     })
     .await?;
-    ensure(end.success(), || format!("it ended with {end}"))
+    ensure(end.success(), || format!("exited with {end}"))
 }
 
-/// The shares were shown once. From then on the node must be initialised, however it ends.
+/// Shares are returned only once, so after that the node must be initialized even if it crashes.
 #[test]
 fn a_single_node_killed_after_init_can_be_unsealed() {
     run(
@@ -154,7 +153,7 @@ fn a_single_node_killed_after_init_can_be_unsealed() {
                     open_again(&mut cluster, shares, threshold)
                         .await
                         .map_err(|why| format!("{name}: {why}"))?;
-                    scenario.say(format!("{name}: opened again"));
+                    scenario.say(format!("{name}: unsealed after the restart"));
                 }
             }
             Ok(())
@@ -166,7 +165,7 @@ async fn open_again(cluster: &mut ServerCluster, shares: u32, threshold: u32) ->
     cluster.restart(0).await?;
     let node = cluster.node(0)?;
     let status = until(
-        "it says that it is initialised",
+        "the node reports being initialized",
         SOON,
         async || match node.status().await {
             Ok(status) if status.initialized => Ok(status),
@@ -186,7 +185,7 @@ async fn open_again(cluster: &mut ServerCluster, shares: u32, threshold: u32) ->
     ensure(reason.as_deref() == Some("ALREADY_INITIALIZED"), || {
         format!("init again: {reason:?}")
     })?;
-    // Not the first ones: every share was kept, or none.
+    // Use the last shares, to check that all of them are valid.
     let mut keys = cluster.keys()?.shares.clone();
     keys.reverse();
     keys.truncate(threshold as usize);
@@ -197,20 +196,21 @@ async fn open_again(cluster: &mut ServerCluster, shares: u32, threshold: u32) ->
     node.accepts(&token).await
 }
 
-/// No write for longer than this around a hand-over that goes wrong: the waits for the target
-/// (2 s to catch up, two leases to take over) and an election, with room for a busy machine.
+/// The longest acceptable write gap for a failed leadership transfer. It covers waiting for the
+/// target (2 s to catch up and two leader leases to take over), an election, and a margin for a
+/// busy machine.
 const HAND_OVER_GAP: Duration = Duration::from_secs(10);
 
-/// The active node is told to step down while the node that it would choose sleeps, and then
-/// while it is killed in the middle: others serve soon, and nothing acknowledged is lost.
+/// The active node steps down while its transfer target is paused, and then while the target is
+/// killed. Service resumes promptly and no acknowledged write is lost.
 #[test]
 fn a_hand_over_target_that_dies() {
     run("restart::a_hand_over_target_that_dies", async |scenario| {
         let mut cluster = three(scenario).await?;
         for round in 0..2 * scale() {
             let gap = target_sleeps(&mut cluster, round).await;
-            let gap = gap.map_err(|why| format!("asleep, round {round}: {why}"))?;
-            scenario.say(format!("asleep, round {round}: gap {} ms", gap.as_millis()));
+            let gap = gap.map_err(|why| format!("paused target, round {round}: {why}"))?;
+            scenario.say(format!("paused target, round {round}: gap {} ms", gap.as_millis()));
         }
         for round in 0..3 * scale() {
             let (victim, gap) = target_is_killed(&mut cluster)
@@ -223,8 +223,8 @@ fn a_hand_over_target_that_dies() {
     });
 }
 
-/// One standby sleeps, another one each round: of two that are equally caught up the one with
-/// the lower id is chosen.
+/// Pauses a different standby in each round, because the leader picks the lower ID when both are
+/// equally up to date.
 async fn target_sleeps(cluster: &mut ServerCluster, round: usize) -> Outcome<Duration> {
     let active = cluster.wait_active().await?;
     let sleeper = others(active)[round % 2];
@@ -234,7 +234,7 @@ async fn target_sleeps(cluster: &mut ServerCluster, round: usize) -> Outcome<Dur
     let began = Instant::now();
     cluster.node_mut(sleeper)?.process()?.pause();
     let asked = cluster.root_at(active)?.with_retry_window(Duration::ZERO);
-    // It may be told that nobody took over; service has to resume in any case.
+    // The call may fail because no node took over, but service must resume either way.
     let _ = asked.step_down().await;
     cluster.wait_active_but(&[sleeper]).await?;
     traffic.wait_acked(100).await?;
@@ -248,7 +248,7 @@ async fn target_sleeps(cluster: &mut ServerCluster, round: usize) -> Outcome<Dur
     Ok(gap)
 }
 
-/// The target is killed as soon as the active node says that it hands over to it.
+/// Kills the target as soon as the active node logs the transfer.
 async fn target_is_killed(cluster: &mut ServerCluster) -> Outcome<(usize, Duration)> {
     let active = cluster.wait_active().await?;
     let traffic = Traffic::start(cluster, &ALL, 4)?;
@@ -266,7 +266,7 @@ async fn target_is_killed(cluster: &mut ServerCluster) -> Outcome<(usize, Durati
     let asked = cluster.root_at(active)?.with_retry_window(Duration::ZERO);
     let began = Instant::now();
     let asked = tokio::spawn(async move { asked.step_down().await });
-    let target = until("it hands over", SOON, async || {
+    let target = until("the leader starts the transfer", SOON, async || {
         let found = logs.iter().zip(&from).find_map(|(log, from)| {
             let new = read_from(log, *from).ok()?;
             let line = new
@@ -278,7 +278,7 @@ async fn target_is_killed(cluster: &mut ServerCluster) -> Outcome<(usize, Durati
     })
     .await?;
     let victim = ids.iter().position(|id| *id == target);
-    let victim = victim.ok_or_else(|| format!("{target} is no member's id"))?;
+    let victim = victim.ok_or_else(|| format!("{target} is not a member's ID"))?;
     cluster.node_mut(victim)?.kill();
     let _ = asked.await.map_err(text)?;
     cluster.wait_active().await?;
@@ -301,7 +301,7 @@ fn read_from(log: &Path, from: u64) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&new).into_owned())
 }
 
-/// The number of the field `to` of a log line, as text or as JSON.
+/// Parses the `to` field of a text or JSON log line.
 fn target_of(line: &str) -> Option<u64> {
     let after = ["to=", "\"to\":"]
         .iter()

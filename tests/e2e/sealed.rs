@@ -1,20 +1,18 @@
-//! What a sealed node answers, how it opens, how it is closed again.
+//! The behaviour of a sealed node, unsealing, and sealing again.
 
 use tenure_client::{Code, Health};
 use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, until};
 
 use crate::{ensure, make, raw, run, text, three, wish};
 
-/// The only methods that a sealed node carries out.
+/// The only methods that a sealed node executes.
 const OPEN: [&str; 3] = [
     "/tenure.v1.SealService/GetSealStatus",
     "/tenure.v1.SealService/Init",
     "/tenure.v1.SealService/Unseal",
 ];
 
-/// Every RPC on a node that isn't initialised, that is sealed, and that was sealed again.
-///
-/// Planted bug: LookupSelf goes on without keys. Caught by its answer.
+/// Calls every RPC on a node that is uninitialized, sealed after init, and sealed by an operator.
 #[test]
 fn every_rpc_while_sealed() {
     run("sealed::every_rpc_while_sealed", async |scenario| {
@@ -36,8 +34,8 @@ fn every_rpc_while_sealed() {
         let standby = cluster.standby().await?;
         cluster.root_at(standby)?.seal().await.map_err(text)?;
         closed(&cluster, standby, "SEALED", &root).await?;
-        scenario.say("a sealed node answers nothing else");
-        // Init is refused on all of them.
+        scenario.say("a sealed node rejects all other methods");
+        // Every node rejects a second init.
         for index in 0..3 {
             let again = cluster.node(index)?.client().init(5, 3).await;
             let code = again.err().map(|error| error.code());
@@ -49,7 +47,7 @@ fn every_rpc_while_sealed() {
     });
 }
 
-/// Each method but the open ones is refused for the reason, with a good token and without.
+/// Checks that every other method fails with `reason`, with and without a token.
 async fn closed(cluster: &ServerCluster, index: usize, reason: &str, token: &str) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let methods = raw::methods();
@@ -62,11 +60,11 @@ async fn closed(cluster: &ServerCluster, index: usize, reason: &str, token: &str
         }
         for token in [None, Some(token)] {
             let answer = raw::call(&channel, &path, Vec::new(), token).await;
-            let status = answer.err().ok_or_else(|| format!("{path} answered"))?;
+            let status = answer.err().ok_or_else(|| format!("{path} succeeded"))?;
             let (given, applied) = raw::details(&status).map_err(|why| format!("{path}: {why}"))?;
             let join = path.ends_with("/Join");
             let fits = if join {
-                // Open to a node without a cluster; here it lacks addresses.
+                // `Join` is allowed on an uninitialized node, but this request has no addresses.
                 matches!(given.as_str(), "INVALID_ARGUMENT" | "ALREADY_INITIALIZED")
             } else {
                 given == reason && status.code() == Code::Unavailable
@@ -79,7 +77,7 @@ async fn closed(cluster: &ServerCluster, index: usize, reason: &str, token: &str
             })?;
         }
     }
-    // And what it does answer.
+    // Seal status and health checks still work.
     cluster.node(index)?.status().await.map_err(text)?;
     cluster
         .node(index)?
@@ -95,7 +93,8 @@ async fn closed(cluster: &ServerCluster, index: usize, reason: &str, token: &str
         .await
 }
 
-/// Shares: progress and nonce, a share twice, garbage, a wrong set, reset, and an open node.
+/// Covers unseal progress and the nonce, duplicate, malformed and wrong shares, reset, and an
+/// already unsealed node.
 #[test]
 fn unsealing_step_by_step() {
     run("sealed::unsealing_step_by_step", async |scenario| {
@@ -139,12 +138,12 @@ fn unsealing_step_by_step() {
             format!("{reset:?}")
         })?;
 
-        // A wrong share between two right ones is refused, and changes nothing.
+        // A wrong share between two valid ones is rejected and does not reset progress.
         let mut wrong = keys.shares[2].clone();
         wrong[5] ^= 1;
         client.unseal(&keys.shares[0]).await.map_err(text)?;
         let refused = client.unseal(&wrong).await;
-        let error = refused.err().ok_or("a wrong share counts")?;
+        let error = refused.err().ok_or("a wrong share was accepted")?;
         ensure(error.code() == Code::InvalidArgument, || error.to_string())?;
         let status = client.unseal(&keys.shares[1]).await.map_err(text)?;
         ensure(status.sealed && status.progress == 2, || {
@@ -166,8 +165,7 @@ fn unsealing_step_by_step() {
     });
 }
 
-/// Root seals nodes and the shares open them again: all is there. A token without root
-/// can't seal.
+/// Root seals the nodes, and the shares unseal them without data loss. Other tokens cannot seal.
 #[test]
 fn sealed_and_opened_again() {
     run("sealed::sealed_and_opened_again", async |scenario| {
@@ -185,7 +183,7 @@ fn sealed_and_opened_again() {
                 format!("seal: {code:?}")
             })?;
         }
-        // The active node: another one takes over.
+        // Sealing the active node makes another one take over.
         let active = cluster.wait_active().await?;
         cluster.root_at(active)?.seal().await.map_err(text)?;
         cluster
@@ -195,7 +193,7 @@ fn sealed_and_opened_again() {
         let next = cluster.wait_active().await?;
         ensure(next != active, || "a sealed node is active".into())?;
         cluster.node(next)?.accepts(&token).await?;
-        // All of them.
+        // Seal the remaining nodes.
         for index in (0..3).filter(|index| *index != active) {
             until("a node is sealed", SOON, async || {
                 let sealed = cluster.node(index)?.status().await.map_err(text)?.sealed;

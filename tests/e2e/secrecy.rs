@@ -1,5 +1,5 @@
-//! Disks and logs hold no secret and no name: distinctive strings go in through every field,
-//! and every byte that the nodes wrote is searched for them, raw, in base64 and in hex.
+//! No secret or name appears on disk or in logs. The test sends canary strings in every field, then
+//! searches everything that the nodes wrote for their raw, base64 and hex forms.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,9 +17,8 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 use crate::http_client::Http;
 use crate::{ensure, make, run, start, text, wish};
 
-/// Planted bugs: the token of a forwarded call in a TRACE line; the URI of an HTTP request in one.
-/// Caught. The scan itself is
-/// tested on planted canaries in each run.
+/// Catches leaks such as a forwarded token or a request URI in a TRACE line. Each run also tests
+/// the scanner on planted canaries.
 #[test]
 fn no_name_and_no_secret_on_disk_or_in_logs() {
     run(
@@ -43,13 +42,13 @@ fn no_name_and_no_secret_on_disk_or_in_logs() {
     );
 }
 
-/// Ends the nodes, and searches all that they have written, data and logs.
+/// Stops the nodes and checks that no canary appears in their data or logs.
 pub fn are_written_nowhere(
     cluster: &mut ServerCluster,
     scenario: &Scenario,
     canaries: &[(&'static str, Vec<u8>)],
 ) -> Outcome<()> {
-    // On a clean end all that is in memory reaches the disk.
+    // A clean shutdown flushes everything to disk.
     for node in &mut cluster.nodes {
         node.process()?.terminate();
     }
@@ -57,7 +56,7 @@ pub fn are_written_nowhere(
         let end = node
             .process()?
             .wait_exit(std::time::Duration::from_secs(30))?;
-        ensure(end.success(), || format!("{} ended with {end}", node.name))?;
+        ensure(end.success(), || format!("{} exited with {end}", node.name))?;
     }
     let mut files = Vec::new();
     for node in &cluster.nodes {
@@ -83,7 +82,7 @@ pub fn are_written_nowhere(
     })
 }
 
-/// The same of the fields of leases; all their canaries are alike.
+/// Sends canaries in lease fields.
 async fn leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let root = cluster.root_at(index)?;
     let name = |what: &str| format!("QZJXKlease{what}{index}VWPTGH");
@@ -111,12 +110,12 @@ async fn leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         .map_err(text)?;
     let unknown = format!("{path}/{}", "a".repeat(24));
     ensure(root.lookup_lease(&unknown).await.is_err(), || {
-        "an unknown lease is shown".into()
+        "an unknown lease was returned".into()
     })?;
     root.revoke_prefix(&path).await.map_err(text)
 }
 
-/// The same at the HTTP API: in the path, the query, the headers and the body, well and badly.
+/// Sends canaries in the path, query, headers and body of valid and invalid HTTP requests.
 async fn over_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let name = |what: &str| format!("QZJXKhttp{what}{index}VWPTGH");
     let root = cluster.root();
@@ -175,7 +174,7 @@ async fn over_http(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     Ok(())
 }
 
-/// The same of mounts, kv of both versions and the cubbyhole.
+/// Sends canaries to mounts, both kv versions and the cubbyhole.
 async fn secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let root = cluster.root_at(index)?;
     let elsewhere = cluster.root_at((index + 1) % 3)?;
@@ -206,12 +205,12 @@ async fn secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         let read = elsewhere.read(&path, b"").await.map_err(text)?;
         let shown = String::from_utf8_lossy(&read.data).contains(&name("value"));
         ensure(shown, || "another secret is read".into())?;
-        // What is wrong must not be written down either.
+        // Invalid input must not be logged either.
         let broken = format!("{body}{}", name("broken"));
         let wrong = root.write(write(&format!("{path}x"), &broken)).await;
         let unknown = root.read(&name("nomount"), b"").await;
         ensure(wrong.is_err() && unknown.is_err(), || {
-            "what is wrong is taken".into()
+            "invalid input was accepted".into()
         })?;
     }
     let own = WriteRequest {
@@ -222,8 +221,8 @@ async fn secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     root.write(own).await.map(drop).map_err(text)
 }
 
-/// What a quorum gives and is given: shares in force and wrong ones, new shares, the root key
-/// itself (as the only share), one-time passwords, a root token, encoded and not.
+/// Exercises generate-root and rekey. The canaries are valid and wrong shares, the root key, the
+/// one-time password, and the root token in encoded and plain form.
 async fn quorum(
     cluster: &mut ServerCluster,
     canaries: &mut Vec<(&'static str, Vec<u8>)>,
@@ -239,7 +238,7 @@ async fn quorum(
     let mut wrong = keys.shares[0].clone();
     wrong[1] ^= 0x55;
     let refused = root.update_generate_root(&nonce, &wrong).await;
-    ensure(refused.is_err(), || "a wrong share counts".into())?;
+    ensure(refused.is_err(), || "a wrong share was accepted".into())?;
     let mut encoded = String::new();
     for share in keys.quorum() {
         let given = root.update_generate_root(&nonce, share).await;
@@ -251,7 +250,7 @@ async fn quorum(
     canaries.push(("a generated root token", token));
     canaries.push(("a wrong share", wrong));
 
-    // One share alone: that is the root key.
+    // With a single share, the share is the root key itself.
     let request = StartRekeyRequest {
         shares: 1,
         threshold: 1,
@@ -268,16 +267,16 @@ async fn quorum(
                 .map_err(text)?,
         );
     }
-    let made = made.ok_or("nothing was made")?;
+    let made = made.ok_or("the rekey returned no response")?;
     let nonce = made.status.ok_or("no status")?.verification_nonce;
     let share = made.shares.first().ok_or("no share")?;
     let proven = root.verify_rekey(target, &nonce, share).await;
-    ensure(proven.map_err(text)?.complete, || "not proven".into())?;
+    ensure(proven.map_err(text)?.complete, || "verification did not complete".into())?;
     canaries.push(("the root key", share.clone()));
     Ok(())
 }
 
-/// Uses every field that holds text, through every node, well and badly.
+/// Sends valid and invalid canaries in every string field through every node, and returns them.
 async fn work(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>)>> {
     let mut canaries: Vec<(&'static str, Vec<u8>)> = Vec::new();
     for index in 0..3 {
@@ -323,7 +322,7 @@ async fn work(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>
         secrets(cluster, index).await?;
         let (dead, dead_accessor) = make(&root, wish("")).await?;
         root.revoke_accessor(&dead_accessor).await.map_err(text)?;
-        // What is wrong must not be written down either.
+        // Invalid input must not be logged either.
         let wrong = Secret::new(other.clone());
         let refused = root.lookup_token(&wrong).await.is_err()
             && root
@@ -349,7 +348,7 @@ async fn work(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>
             .await;
         for (what, token) in [("a token", &made), ("a revoked token", &dead)] {
             canaries.push((what, token.expose().as_bytes().to_vec()));
-            // The random part alone, too.
+            // Also search for the random part without its prefix.
             let random = token.expose().rsplit('.').next().unwrap_or_default();
             canaries.push((what, random.as_bytes().to_vec()));
         }
@@ -377,9 +376,9 @@ fn list(dir: &Path, files: &mut Vec<PathBuf>) -> Outcome<()> {
     Ok(())
 }
 
-/// What is searched for, by its first two bytes: each file is read through once.
+/// The canaries, indexed by their first two bytes so that each file needs only one pass.
 pub struct Canaries {
-    /// (what it is, its spelling, its bytes), by the first two bytes.
+    /// Each entry is a description, an encoding name and the encoded bytes.
     by_start: Vec<Vec<(&'static str, &'static str, Vec<u8>)>>,
 }
 
@@ -395,7 +394,7 @@ impl Canaries {
         Self { by_start }
     }
 
-    /// Searches a file, its name too.
+    /// Searches a file's contents and name. Returns the file's size.
     pub fn scan(&self, file: &Path) -> Outcome<usize> {
         let mut bytes = fs::read(file).map_err(text)?;
         let len = bytes.len();
@@ -421,8 +420,8 @@ fn spellings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
         ("hex", hex::encode(canary).into_bytes()),
         ("HEX", hex::encode_upper(canary).into_bytes()),
     ];
-    // Base64 depends on where the text stands within three bytes: the inner part of each of
-    // the three cases, without the characters that its neighbours share.
+    // Base64 output depends on the input's offset modulo 3. For each offset, drop the characters
+    // that also depend on neighbouring bytes.
     for shift in 0..3 {
         let padded = [&[0_u8; 2][..shift], canary].concat();
         for (spelling, coded) in [
@@ -434,7 +433,8 @@ fn spellings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
             let to = inner
                 .len()
                 .saturating_sub(usize::from(padded.len() % 3 != 0));
-            // Too short to mean anything: a short canary has a longer fellow.
+            // Skip fragments short enough to match by chance. Each short canary is also part of a
+            // longer one.
             if to > from + 6 {
                 all.push((spelling, inner[from..to].to_vec()));
             }
@@ -443,7 +443,7 @@ fn spellings(canary: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     all
 }
 
-/// The scan finds what it looks for, in each spelling.
+/// Checks that the scanner finds a canary in every encoding.
 fn planted_canary_is_found(scenario: &Scenario) -> Outcome<()> {
     let file = scenario.dir().join("planted");
     let canary: [(&'static str, Vec<u8>); 1] = [("planted", b"QZJXKplantedVWPTGH".to_vec())];

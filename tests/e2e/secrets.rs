@@ -1,5 +1,5 @@
-//! Mounts and secrets through the whole cluster: any node serves them, a mount takes its secrets
-//! with it, a cubbyhole ends with its token, and a change of leader loses none of them.
+//! Mounts and secrets in a cluster. Any node serves them, secrets move and are deleted with their
+//! mount, a cubbyhole is deleted with its token, and failover loses nothing.
 
 use tenure_client::proto::{CreateTokenRequest, MountRequest, WriteRequest, WriteResponse};
 use tenure_client::{Client, Error};
@@ -30,16 +30,16 @@ async fn read(client: &Client, path: &str) -> Outcome<String> {
     Ok(String::from_utf8_lossy(&read.data).into_owned())
 }
 
-/// The answer is a refusal with this reason.
+/// Checks that a call failed with `reason`.
 fn refused<T>(answer: Result<T, Error>, reason: &str) -> Outcome<()> {
     match answer {
-        Ok(_) => Err(format!("taken, not refused with {reason}")),
+        Ok(_) => Err(format!("succeeded, expected {reason}")),
         Err(error) if error.reason() == Some(reason) => Ok(()),
         Err(error) => Err(format!("{error}, not {reason}")),
     }
 }
 
-/// Written through one node, read through each; moved, unmounted, mounted anew.
+/// Writes through one node and reads through all. Then moves, unmounts and recreates the mount.
 #[test]
 fn secrets_through_every_node() {
     run("secrets::secrets_through_every_node", async |scenario| {
@@ -49,7 +49,7 @@ fn secrets_through_every_node() {
             let next = cluster.root_at((through + 1) % 3)?;
             let (one, two) = (format!("one{through}"), format!("team/two{through}"));
             mount(&root, &one, "kv").await?;
-            // Another node takes a write under a mount that was made a moment ago.
+            // Another node accepts a write to a mount that was just created.
             let path = format!("{one}/a/b");
             let data = r#"{"n":12345678901234567890123,"z":1,"a":2}"#;
             write(&next, &path, data).await.map_err(text)?;
@@ -149,7 +149,7 @@ fn a_change_of_leader_keeps_mounts_and_secrets() {
     );
 }
 
-/// All pages of a list, the first one asked for with the empty token.
+/// Returns all pages of a list.
 async fn pages(client: &Client, path: &str, size: u32) -> Outcome<Vec<Vec<String>>> {
     let (mut pages, mut token) = (Vec::new(), String::new());
     loop {
@@ -162,13 +162,13 @@ async fn pages(client: &Client, path: &str, size: u32) -> Outcome<Vec<Vec<String
     }
 }
 
-/// Lists under `sys/` and `auth/` come in pages as those of secrets do, whichever node is asked.
+/// Lists under `sys/` and `auth/` are paginated like lists of secrets.
 #[test]
 fn lists_of_sys_and_auth_have_pages() {
     run("secrets::lists_of_sys_and_auth", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let root = cluster.root_at(0)?;
-        // Two names at once, and none but those that may be read.
+        // The policy limits pages to two names, and filters out unreadable ones.
         let rule = r#"path "sys/policies/acl" {
   capabilities = ["list"]
   pagination_limit = 2
@@ -185,7 +185,8 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
             let listed = pages(&root, "sys/policies/acl", 3).await?;
             let wanted: Vec<_> = all.chunks(3).map(<[String]>::to_vec).collect();
             ensure(listed == wanted, || format!("{listed:?}"))?;
-            // A page is one use, and the last one is known to be it. Such a token is served by the active node.
+            // Each page consumes one use, and no extra request is needed to detect the last page.
+            // The active node serves use-limited tokens.
             let request = CreateTokenRequest {
                 policies: vec!["p0".to_owned()],
                 num_uses: Some(3),
@@ -203,7 +204,7 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
         }
         let first = root.list("auth/token/roles", 1, "").await.map_err(text)?;
         ensure(first.keys == ["a"], || format!("{first:?}"))?;
-        // What was to follow is gone: the list ends here.
+        // If the remaining names are deleted, the next page is empty and final.
         let gone = root.delete("auth/token/roles/b").await;
         gone.map_err(text)?;
         let last = root.list("auth/token/roles", 1, &first.next_page_token);
@@ -219,7 +220,7 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
     });
 }
 
-/// Bad input at a real node: refused with the right reason, nothing changed.
+/// Invalid input is rejected with the right reason and changes nothing.
 #[test]
 fn what_is_wrong_is_refused() {
     run("secrets::what_is_wrong_is_refused", async |scenario| {

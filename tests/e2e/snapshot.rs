@@ -1,5 +1,5 @@
-//! A node lacks so much that the others' logs don't reach back: it is sent a snapshot, while
-//! all of them are unsealed and clients write.
+//! A node falls behind the other nodes' retained logs and is sent a Raft snapshot, while the
+//! cluster is unsealed and under load.
 
 use std::fs;
 use std::path::Path;
@@ -17,16 +17,16 @@ use tokio::task::JoinHandle;
 
 use crate::{ensure, make, others, run, start, text, wish};
 
-/// Entries that the nodes keep behind a snapshot, and those that a purge may leave, since it
-/// goes in batches of 256.
+/// The entries that may remain after a snapshot: `trailing_logs`, plus slack for purging in batches
+/// of 256.
 const ENTRIES_KEPT: u64 = 100 + 300;
 
-/// A node that sleeps has given up no connection, and what was sent to it waits in there. Peers
-/// give their ends up when a probe has no answer; what is written later reaches it no more.
+/// A paused node's connections stay open and buffer what peers send. After this long, the peers'
+/// keepalives have closed them, so later entries no longer reach it.
 const UNHEARD: Duration =
     Duration::from_millis(PEER_KEEPALIVE_INTERVAL_MS + PEER_BULK_KEEPALIVE_TIMEOUT_MS + 1_000);
 
-/// A cluster that makes snapshots soon, and keeps little log behind them.
+/// Starts a cluster that takes snapshots often and retains few log entries.
 async fn forgetful(scenario: &Scenario) -> Outcome<ServerCluster> {
     let options = ServerOptions {
         log_level: "error".to_owned(),
@@ -36,11 +36,10 @@ async fn forgetful(scenario: &Scenario) -> Outcome<ServerCluster> {
     start(scenario, options).await
 }
 
-/// A standby is killed, and misses more than the log holds. It comes back, is sent a snapshot,
-/// is unsealed, and holds everything: what was made and what was revoked while it was away.
+/// A standby is killed and misses more entries than the log retains. After restarting, it installs
+/// a snapshot and has every creation and revocation that it missed.
 ///
-/// Planted bug: an installed snapshot doesn't make the node read its revocations again. Caught:
-/// a child was refused whose parent had been revoked alone.
+/// Fails if installing a snapshot does not reload the tombstones.
 #[test]
 fn a_node_that_was_away_is_sent_a_snapshot() {
     run(
@@ -73,10 +72,10 @@ fn a_node_that_was_away_is_sent_a_snapshot() {
     );
 }
 
-/// The same with a node that is only asleep: it runs, unsealed, and clients ask it the whole
-/// time. The state is replaced under its hands; from then on it shows the new one alone.
+/// The lagging node is only paused, so it stays unsealed and clients query it throughout. Once the
+/// snapshot replaces its state, it serves only the new state.
 ///
-/// Planted bug: the same. Caught in the same way.
+/// Also fails if installing a snapshot does not reload the tombstones.
 #[test]
 fn a_running_node_is_sent_a_snapshot() {
     run(
@@ -89,7 +88,7 @@ fn a_running_node_is_sent_a_snapshot() {
             cluster.node_mut(away)?.process()?.pause();
             let traffic = leave_behind(&mut cluster, away, &family, UNHEARD).await?;
 
-            // Queued while it sleeps, and asked all along while its state is replaced.
+            // These lookups queue up while the node is paused, and continue during the install.
             let askers = LookupClients::start(&cluster, away, &family)?;
             cluster.node_mut(away)?.process()?.resume();
             until("a snapshot is installed", SOON, async || {
@@ -104,13 +103,13 @@ fn a_running_node_is_sent_a_snapshot() {
             askers.finish().await?;
             notes.verify(&cluster, &[away]).await?;
             family.is_judged(&cluster, away).await?;
-            // It is a node like the others: it can lead, with this state.
+            // The node can also become the leader with the installed state.
             until("it is active", SOON, async || {
                 let active = cluster.wait_active().await?;
                 if active != away {
                     let _ = cluster.root_at(active)?.step_down().await;
                 }
-                ensure(active == away, || format!("node {active} is"))
+                ensure(active == away, || format!("node {active} is active"))
             })
             .await?;
             let (late, _) = make(&cluster.root_at(away)?, wish("late")).await?;
@@ -122,8 +121,8 @@ fn a_running_node_is_sent_a_snapshot() {
     );
 }
 
-/// Two parents that are revoked while a node is away: one with its child, which is dead by that
-/// alone, and one without.
+/// Two parent tokens that are revoked while a node lags. One is revoked with its child, and the
+/// other leaves an orphan.
 struct Family {
     parent: Secret,
     child: Secret,
@@ -168,8 +167,8 @@ impl Family {
     }
 }
 
-/// Revokes the family while `away` doesn't notice, and writes until the others' logs no longer
-/// hold what it lacks. The writers begin `unheard` before, and go on.
+/// Starts a load, waits for `delay`, and revokes the family without the lagging node. Returns once
+/// the other nodes' logs no longer hold the entries that it is missing.
 async fn leave_behind(
     cluster: &mut ServerCluster,
     away: usize,
@@ -182,7 +181,7 @@ async fn leave_behind(
     family.revoke(&rest).await?;
     let last = rest.cluster_status().await.map_err(text)?.committed_index;
     let goal = last + ENTRIES_KEPT;
-    until("snapshots cover what it lacks", SOON * 2, async || {
+    until("snapshots cover the missing entries", SOON * 2, async || {
         for index in others(away) {
             let covered = snapshot_index(&cluster.node(index)?.data);
             ensure(covered >= goal, || format!("{covered} of {goal}"))?;
@@ -190,14 +189,14 @@ async fn leave_behind(
         Ok::<_, String>(())
     })
     .await?;
-    // The leader keeps what it tries to send to the one that is away; another one has no
-    // reason to.
+    // The leader retains entries that it is trying to replicate to the lagging node. A new leader
+    // does not.
     rest.step_down().await.map_err(text)?;
     cluster.wait_active_but(&[away]).await?;
     Ok(traffic)
 }
 
-/// Clients that ask one node about the child all the time.
+/// Clients that continuously look up the revoked child on one node.
 struct LookupClients {
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<Outcome<()>>>,
@@ -221,9 +220,9 @@ impl LookupClients {
                         _ => client.lookup_token(&child).await,
                     };
                     match shown {
-                        Ok(_) => return Err("a child of a revoked token is shown".to_owned()),
+                        Ok(_) => return Err("a child of a revoked token was returned".to_owned()),
                         Err(error) if refused_token(&error) => {}
-                        // It says that it can't tell now.
+                        // The node is temporarily unavailable.
                         Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
                     }
                 }
@@ -242,12 +241,12 @@ impl LookupClients {
     }
 }
 
-/// The name of the generation of a node's state: another one after each installed snapshot.
+/// Returns the name of a node's state generation, which changes with each installed snapshot.
 fn generation(cluster: &ServerCluster, index: usize) -> Outcome<Vec<u8>> {
     fs::read(cluster.node(index)?.data.join("state/CURRENT")).map_err(text)
 }
 
-/// Where the newest complete snapshot of a node ends: its folder is called
+/// Returns the last index of a node's newest complete snapshot. Snapshot directories are named
 /// `<term>-<index>-<number>`.
 fn snapshot_index(data: &Path) -> u64 {
     let folders = fs::read_dir(data.join("snapshots"));

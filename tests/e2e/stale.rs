@@ -26,7 +26,7 @@ fn a_watch_survives_a_pause_that_outlasts_its_token() {
         let renewer = cluster.node(leader)?.client_of(&token);
         let at_paused = cluster.node(paused)?.client_of(&token);
         let mut own = at_paused.watch(WatchRequest::default());
-        // As an agent does: a stream of another token that names this one.
+        // Like an agent, also watch this token from another token's stream.
         let mut named = cluster.root_at(paused)?.watch(WatchRequest {
             tokens: vec![token.expose().to_owned()],
             ..WatchRequest::default()

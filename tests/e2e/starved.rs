@@ -1,4 +1,4 @@
-//! Nodes with too little CPU. A leader that answers late is no dead leader: nobody takes its place.
+//! Nodes that are short of CPU. A slow leader must not be mistaken for a dead one.
 
 use std::time::Duration;
 
@@ -8,12 +8,11 @@ use tenure_tests::{Scenario, scale};
 
 use crate::{ALL, ensure, run, start, three};
 
-/// How long they starve.
+/// How long the nodes are starved.
 const STARVES: Duration = Duration::from_secs(20);
 
-/// Each node is stopped for 100 ms of every 300, under load.
-///
-/// Planted bug: election timeouts of 30 to 50 ms. Caught: 25 elections in 20 s.
+/// Each node is paused for 100 ms out of every 300 ms, under load. Election timeouts of 30 to 50 ms
+/// make this test fail.
 #[test]
 fn nobody_is_elected_while_nodes_stutter() {
     run(
@@ -38,16 +37,15 @@ fn nobody_is_elected_while_nodes_stutter() {
     );
 }
 
-/// Each node has a quarter of a core, under load.
-///
-/// Planted bug: election timeouts of 60 to 120 ms. Caught: 3 elections in 20 s.
+/// Each node is limited to a quarter of a core, under load. Election timeouts of 60 to 120 ms make
+/// this test fail.
 #[test]
 fn nobody_is_elected_with_a_quarter_of_a_core() {
     run(
         "starved::nobody_is_elected_with_a_quarter_of_a_core",
         async |scenario| {
             let Some(quotas) = CpuQuotas::find() else {
-                scenario.say("SKIPPED: this user may not set a quota of CPU time");
+                scenario.say("SKIPPED: this user cannot set CPU quotas");
                 return Ok(());
             };
             let options = ServerOptions {
@@ -83,7 +81,7 @@ async fn keeps_its_leader(
     scenario.say(format!("{acked} writes, terms {before} to {after}"));
     notes.verify(cluster, &ALL).await?;
     ensure(after == before, || {
-        format!("{} elections without a cause", after - before)
+        format!("{} unnecessary elections", after - before)
     })?;
     ensure(cluster.wait_active().await? == active, || {
         "another node is active".into()

@@ -1,12 +1,12 @@
-//! What docs/tokens-and-leases.md says and no other test shows: how tokens, secrets and what is on lease look to
-//! whoever asks over HTTP.
+//! Statements in docs/tokens-and-leases.md that no other test covers, checked over HTTP.
 
 use serde_json::{Value, json};
 use tenure_tests::server_cluster::ServerOptions;
 
 use crate::{ensure, http_client::Http, run, start};
 
-/// A token for the seeds of one-time passwords, as a beginner makes it, looks at it and worries about it.
+/// Creates a token for reading a TOTP seed, and checks common questions about its TTL, renewal and
+/// revocation.
 #[test]
 fn what_a_beginner_asks() {
     run("statements::what_a_beginner_asks", async |scenario| {
@@ -30,7 +30,7 @@ fn what_a_beginner_asks() {
         let seed = r#"{"seed":"abc"}"#;
         http.ask("PUT", "kv/seed", seed).await?.must_be(204)?;
 
-        // The answer isn't on lease; the token has an end and is renewable.
+        // The lookup response has no lease, but the token has a TTL and is renewable.
         let token = json!({ "token": tokens[0] }).to_string();
         let shown = admin.ask("POST", "auth/token/lookup", &token).await?;
         let shown = shown.must_be(200)?.json();
@@ -53,7 +53,7 @@ fn what_a_beginner_asks() {
         let in_the_path = format!("auth/token/lookup/{}", tokens[0]);
         admin.ask("GET", &in_the_path, "").await?.must_be(404)?;
 
-        // The root token has none and isn't.
+        // The root token never expires and is not renewable.
         let own = admin.ask("GET", "auth/token/lookup-self", "").await?;
         let own = own.must_be(200)?.json();
         ensure(
@@ -78,7 +78,8 @@ fn what_a_beginner_asks() {
     });
 }
 
-/// Somebody's account is in strange hands: one call ends all that came of logins by that method, and nothing else.
+/// After a compromise, one call revokes every token and lease that came from one auth method, and
+/// nothing else.
 #[test]
 fn what_a_login_got_ends_with_its_source() {
     let name = "statements::what_a_login_got_ends_with_its_source";

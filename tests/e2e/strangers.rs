@@ -1,5 +1,5 @@
-//! What strangers and copied configurations can't do: keep a node shut, throw a member out, learn the
-//! stored root key.
+//! Unauthenticated clients and copied configurations cannot keep a node sealed, evict a member or
+//! obtain the stored root key.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,12 +20,12 @@ use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, 
 use crate::auto_unseal::{found, with_key_file};
 use crate::{ensure, make, run, text, three, wish};
 
-/// Callers who send made-up shares without a pause.
+/// Number of clients that continuously submit invalid shares.
 const STRANGERS: usize = 8;
-/// Holders come one after the other.
+/// The delay between the share holders' submissions.
 const HOLDERS_APART: Duration = Duration::from_millis(300);
 
-/// Strangers, until they are dropped.
+/// A flood of invalid shares, which stops on drop.
 struct Noise {
     stop: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
@@ -61,11 +61,11 @@ impl Drop for Noise {
     }
 }
 
-/// Three holders give their shares one after the other, once, while strangers make some up.
+/// Three holders each submit their share once, during a flood of invalid shares.
 async fn holders_open(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let client = cluster.node(index)?.client();
     let noise = Noise::start(&client);
-    until("the strangers are at it", SOON, async || {
+    until("the flood is running", SOON, async || {
         let sent = noise.sent.load(Ordering::Relaxed);
         ensure(sent > 200, || format!("{sent} sent"))
     })
@@ -75,7 +75,7 @@ async fn holders_open(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         let status = client.unseal(share).await.map_err(text)?;
         progress += 1;
         ensure(!status.sealed || status.progress == progress, || {
-            format!("after {progress} right shares: {status:?}")
+            format!("after {progress} valid shares: {status:?}")
         })?;
         tokio::time::sleep(HOLDERS_APART).await;
     }
@@ -83,8 +83,8 @@ async fn holders_open(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     ensure(!status.sealed, || format!("{status:?}"))
 }
 
-/// Strangers at full speed, at the same address as the holders: each holder gives one share once, and
-/// the node opens. Made-up shares count for nothing on a node of the cluster, nor on one that is to join.
+/// Invalid shares from the holders' own address do not disturb unsealing, on a member or on a
+/// joining node. Each holder submits only once.
 #[test]
 fn made_up_shares_count_for_nothing() {
     run(
@@ -98,7 +98,7 @@ fn made_up_shares_count_for_nothing() {
             let code = made_up.err().map(|error| error.code());
             ensure(code == Some(Code::InvalidArgument), || format!("{code:?}"))?;
             holders_open(&cluster, 0).await?;
-            scenario.say("the first node is open");
+            scenario.say("the first node is unsealed");
             let new = cluster.add_node().await?;
             until("the new node found the cluster", SOON, async || {
                 let status = cluster.node(new)?.status().await.map_err(text)?;
@@ -111,7 +111,7 @@ fn made_up_shares_count_for_nothing() {
     );
 }
 
-/// A loop that gives each share once to one node after the other, right after init: nothing is lost.
+/// Right after init, a script submits each share once to each node in turn. No share is lost.
 #[test]
 fn a_loop_opens_node_after_node() {
     run(
@@ -137,8 +137,8 @@ fn a_loop_opens_node_after_node() {
     );
 }
 
-/// A fourth node whose configuration still says the name of a living member is kept out, and says why.
-/// Once that member is gone for good, the newcomer replaces it.
+/// A new node with the name of a live member is rejected and reports why. Once that member is dead,
+/// the new node replaces it.
 #[test]
 fn a_copied_name_throws_nobody_out() {
     run(
@@ -179,9 +179,9 @@ fn a_copied_name_throws_nobody_out() {
             let log = cluster.node_mut(active)?.process()?.stderr().to_owned();
             let log = std::fs::read_to_string(log).map_err(text)?;
             ensure(log.contains("claims the name of a member"), || {
-                "the cluster doesn't warn".into()
+                "the leader logged no warning".into()
             })?;
-            scenario.say("the living member stays");
+            scenario.say("the live member was kept");
 
             cluster.node_mut(victim)?.kill();
             cluster.unseal(copy).await?;
@@ -197,7 +197,7 @@ fn a_copied_name_throws_nobody_out() {
     );
 }
 
-/// What a stranger at the peer port is given to open.
+/// Requests a join challenge as a non-member, and decrypts it with the seal provider's key.
 async fn challenge(scenario: &Scenario, cluster: &ServerCluster, index: usize) -> Outcome<RootKey> {
     let dir = scenario.dir().join(format!("stranger{index}"));
     std::fs::create_dir_all(&dir).map_err(text)?;
@@ -210,16 +210,16 @@ async fn challenge(scenario: &Scenario, cluster: &ServerCluster, index: usize) -
         .challenge(ChallengeRequest {})
         .await;
     let given = given.map_err(text)?.into_inner().challenge;
-    // The first byte is the format.
+    // The first byte is the format version.
     let given = JoinChallenge::decode(given.slice(1..)).map_err(text)?;
     let stored = StoredRootKey::from_bytes(&given.provider_key).ok_or("no sealed key")?;
     let key = Secret::new([7; 32]);
     open_stored(&key, &stored.sealed).map_err(text)
 }
 
-/// With auto-unseal, who reaches the peer port and has the provider's key learns a random key that is
-/// good for nothing: every node gives another one, and the root key is one. Such a node may still join,
-/// with a warning; not where a join token is required.
+/// With auto-unseal, a non-member that has the provider's key obtains only a random key. It differs
+/// between nodes, so it is not the root key. Such a node can still join, with a warning, unless a
+/// join token is required.
 #[test]
 fn the_stored_root_key_is_for_members() {
     run(
@@ -234,12 +234,12 @@ fn the_stored_root_key_is_for_members() {
                 challenge(scenario, &cluster, 0).await?,
                 challenge(scenario, &cluster, 1).await?,
             ];
-            ensure(given[0] != given[1], || "both nodes give one key".into())?;
+            ensure(given[0] != given[1], || "both nodes returned the same key".into())?;
             let log = cluster.node_mut(0)?.process()?.stderr().to_owned();
             let log = std::fs::read_to_string(log).map_err(text)?;
             ensure(
                 log.contains("a new node was let in because the seal's provider opens"),
-                || "the cluster doesn't warn".into(),
+                || "the leader logged no warning".into(),
             )?;
 
             cluster.options.storage = "  join_token_required = true\n".into();
@@ -248,7 +248,7 @@ fn the_stored_root_key_is_for_members() {
             }
             cluster.wait_complete().await?;
             let new = cluster.add_node().await?;
-            until("the new node is refused", SOON, async || {
+            until("the new node is rejected", SOON, async || {
                 let status = cluster.node(new)?.status().await.map_err(text)?;
                 ensure(status.join_error.contains("join token"), || {
                     format!("{status:?}")

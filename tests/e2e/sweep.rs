@@ -1,5 +1,6 @@
-//! Every field of every RPC at its worst, found by the descriptors, so that what is added later is
-//! swept too: a clear answer, no fault of the server; and nothing at all for who has no policy.
+//! Sends extreme values in every field of every RPC. The cases come from the proto descriptors, so
+//! new fields are covered automatically. Each call must succeed or fail with a client error, and a
+//! token without policies must learn nothing.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -13,12 +14,12 @@ use tonic::{Code, Status};
 
 use crate::{ensure, make, raw, run, start, text, wish};
 
-/// They change the node or the cluster itself when they are carried out.
+/// Methods that would change the node or the cluster itself.
 const NOT_SWEPT: [&str; 4] = ["Seal", "StepDown", "RemovePeer", "TuneTokens"];
-/// What is answered to anybody.
+/// Methods that need no token.
 const OPEN: [&str; 5] = ["GetSealStatus", "Init", "Unseal", "Join", "Login"];
 
-/// Planted bugs: a path cut by its bytes (a panic); a list of mounts given to anybody. Caught.
+/// Catches bugs such as a panic when slicing a path, or a missing authorization check.
 #[test]
 fn every_field_of_every_rpc() {
     run("sweep::every_field_of_every_rpc", async |scenario| {
@@ -36,7 +37,7 @@ fn every_field_of_every_rpc() {
         for index in [active, standby] {
             let channel = raw::channel(&cluster, index)?;
             for (path, input) in methods()? {
-                // One of them revokes it.
+                // Use a new root token for each method, because one of them revokes its caller.
                 let root = CreateTokenRequest {
                     policies: vec!["root".to_owned()],
                     no_parent: true,
@@ -73,14 +74,15 @@ fn every_field_of_every_rpc() {
     });
 }
 
-/// It still answers.
+/// Checks that the node still responds.
 async fn outlived(channel: &Channel) -> Outcome<()> {
     let path = "/tenure.v1.SealService/GetSealStatus";
     let answer = raw::call(channel, path, Vec::new(), None).await;
     answer.map(drop).map_err(text)
 }
 
-/// Carried out, or refused as the caller's fault with our details, and nothing changed.
+/// Checks that a call succeeded, or failed without effect with a client error and Tenure's error
+/// details.
 fn is_clear(what: &str, answer: &Result<Bytes, Status>) -> Outcome<()> {
     let Err(status) = answer else {
         return Ok(());
@@ -109,7 +111,8 @@ fn is_clear(what: &str, answer: &Result<Bytes, Status>) -> Outcome<()> {
     )
 }
 
-/// Who has no policy learns nothing, but that a message is wrong in itself, whatever the state.
+/// Checks that a token without policies is denied, unless the message is invalid regardless of
+/// state.
 fn has_no_right(
     path: &str,
     what: &str,
@@ -127,7 +130,7 @@ fn has_no_right(
     )
 }
 
-/// Calls with one message each way, and what they take.
+/// Returns the unary methods and their request types.
 fn methods() -> Outcome<Vec<(String, MessageDescriptor)>> {
     let pool = DescriptorPool::decode(tenure_proto::v1::FILE_DESCRIPTOR_SET).map_err(text)?;
     let mut methods = Vec::new();
@@ -146,13 +149,13 @@ fn methods() -> Outcome<Vec<(String, MessageDescriptor)>> {
     Ok(methods)
 }
 
-/// Messages with one bad field each, the others empty or plausible.
+/// Returns messages with one extreme field each. The other fields are empty or plausible.
 fn messages(input: &MessageDescriptor) -> Vec<(String, DynamicMessage)> {
     let bare = DynamicMessage::new(input.clone());
     let mut filled = bare.clone();
     for field in input.fields() {
         let plain = !field.is_list() && !field.is_map();
-        // Another call under a request id is another refusal.
+        // Reusing a request ID for a different call would cause an unrelated error.
         if matches!(field.kind(), Kind::String) && plain && field.name() != "request_id" {
             filled.set_field(&field, Value::String("sweep/a".to_owned()));
         }

@@ -1,5 +1,5 @@
-//! What a stranger could learn by the clock: answers to who has no right take as long for what is
-//! there as for what isn't.
+//! Timing side channels. Denying an unauthorized request takes the same time whether or not its
+//! target exists.
 
 use std::time::{Duration, Instant};
 
@@ -12,14 +12,15 @@ use tonic::transport::Channel;
 
 use crate::{ensure, make, raw, run, start, text, wish};
 
-/// Calls of each kind in one look, at scale 1.
+/// Calls of each kind per trial, at scale 1.
 const SAMPLES: usize = 2_000;
-/// A pair is told apart when each of so many looks says so: by chance that is once in 10⁶.
+/// A difference counts only if this many trials all show it, which happens by chance once in 10⁶
+/// runs.
 const LOOKS: usize = 3;
-/// |z| of the rank test beyond which a look says that times differ: p < 0.01.
+/// A trial shows a difference if the rank test's |z| exceeds this (p < 0.01).
 const Z_MAX: f64 = 2.576;
 
-/// Two calls that only differ in whether their object is there.
+/// Two calls that differ only in whether their target exists.
 struct Pair {
     what: &'static str,
     method: &'static str,
@@ -27,8 +28,8 @@ struct Pair {
     absent: Bytes,
 }
 
-/// G19. It found that a write by who may not write looked first whether the path is there, and
-/// opened it if it was: |z| was 40 three times.
+/// G19. Fails if, for example, an unauthorized write checks whether its path exists before it is
+/// denied.
 #[test]
 fn times_do_not_tell_what_is_there() {
     run(
@@ -64,7 +65,7 @@ fn times_do_not_tell_what_is_there() {
                 let same_sign = scores.iter().all(|z| *z > 0.0) || scores.iter().all(|z| *z < 0.0);
                 let told = scores.len() == LOOKS && scores.iter().all(|z| z.abs() > Z_MAX);
                 ensure(!(told && same_sign), || {
-                    format!("{}: times tell what is there: z = {scores:.2?}", pair.what)
+                    format!("{}: timing reveals existence: z = {scores:.2?}", pair.what)
                 })?;
             }
             Ok(())
@@ -120,7 +121,7 @@ fn pair<M: Message>(what: &'static str, method: &'static str, there: &M, absent:
     }
 }
 
-/// Times of both, in random order, over one connection.
+/// Times both calls in random order over one connection.
 async fn look(
     channel: &Channel,
     token: &str,
@@ -148,8 +149,8 @@ async fn look(
     Ok((there, absent))
 }
 
-/// The Mann-Whitney test as a z-score: how far the ranks of the two are from those of one mixed
-/// bag. Equal times are rare, so that ties need no correction.
+/// Returns the z-score of the Mann-Whitney U test. Equal times are rare, so ties are not corrected
+/// for.
 fn rank_score(one: &[Duration], other: &[Duration]) -> f64 {
     let mut all: Vec<(Duration, bool)> = (one.iter().map(|took| (*took, true)))
         .chain(other.iter().map(|took| (*took, false)))

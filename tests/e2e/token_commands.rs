@@ -1,5 +1,5 @@
-//! Types what docs/token-commands.md shows, command by command, at a development server, and compares what is
-//! printed with the page.
+//! Runs the commands in docs/token-commands.md against a dev server, and compares their output with
+//! the page.
 
 use std::path::{Path, PathBuf};
 
@@ -10,21 +10,20 @@ use tenure_tests::server_cluster::{Outcome, SOON, tenure_binary, until};
 use crate::{ensure, run, run_with_input, text};
 
 const PAGE: &str = include_str!("../../docs/token-commands.md");
-/// Where `make compare` says that OpenBao's program is.
+/// `make compare` sets this variable to the path of OpenBao's binary.
 const BAO: &str = "TENURE_TEST_BAO";
-/// Stands in the page for what is another text each time.
+/// The page's wildcard for output that changes between runs.
 const ANY: char = '…';
 
-/// A command of the page, and what it prints.
+/// A command from the page, with its expected output.
 struct Step<'a> {
     command: &'a str,
-    /// With the mark of each line.
+    /// Each line includes its diff marker.
     lines: Vec<&'a str>,
     exit: i32,
 }
 
-/// Planted bugs: an accessor that isn't there is an empty row; `-orphan` tries one of its two rights alone; a
-/// line of the page without its reason. Caught.
+/// Also fails if the page marks a difference from OpenBao without explaining it.
 #[test]
 fn what_tutorials_type_is_answered_as_they_say() {
     run("token_commands::tutorials", async |scenario| {
@@ -36,7 +35,7 @@ fn what_tutorials_type_is_answered_as_they_say() {
         if let Some(bao) = std::env::var_os(BAO) {
             let folder = scenario.dir().join("openbao");
             follow(&steps, &PathBuf::from(bao), &folder, true).await?;
-            scenario.say("OpenBao prints it, too");
+            scenario.say("OpenBao's output matches too");
         }
         Ok(())
     });
@@ -79,7 +78,7 @@ fn differences_have_reasons(steps: &[Step<'_>]) -> Outcome<()> {
     Ok(())
 }
 
-/// Types the commands at a server of the program's own.
+/// Runs the commands against a dev server that `program` starts.
 async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_other: bool) -> Outcome<()> {
     std::fs::create_dir_all(home).map_err(text)?;
     let address = free_address();
@@ -133,7 +132,7 @@ async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_other: bool)
                 kept[at].1 = value.to_owned();
             }
         }
-        // Each has its own words for a refusal.
+        // OpenBao's error messages differ, so compare only the exit code.
         if is_other && step.exit != 0 {
             continue;
         }
@@ -148,23 +147,24 @@ async fn follow(steps: &[Step<'_>], program: &Path, home: &Path, is_other: bool)
             })
             .collect();
         ensure(wanted.len() == printed.len(), || {
-            wrong("has another number of lines")
+            wrong("has a different number of lines")
         })?;
         for (wanted, line) in wanted.iter().zip(&printed) {
             ensure(is_like(wanted, line), || {
-                wrong(&format!("isn't like {wanted:?}"))
+                wrong(&format!("does not match {wanted:?}"))
             })?;
         }
     }
-    ensure(server.exited().is_none(), || "the server ended".into())?;
+    ensure(server.exited().is_none(), || "the server exited".into())?;
     server.terminate();
     server.wait_exit(SOON).map(drop)?;
-    // Whoever ends it is told of no errors.
+    // A clean shutdown logs no errors.
     let log = std::fs::read_to_string(server.stderr()).map_err(text)?;
     ensure(is_other || !log.contains("ERROR"), || log)
 }
 
-/// OpenBao's tokens begin otherwise than Vault's, and it rounds what is left of a life.
+/// Adapts an expected line for OpenBao, which has different token prefixes and rounds remaining
+/// TTLs.
 fn of_openbao(line: &str) -> String {
     let line = line.replace("hvs.", "s.").replace("hvb.", "b.");
     match line.split_once(" ttl ").or_else(|| line.split_once("ttl ")) {
@@ -173,7 +173,7 @@ fn of_openbao(line: &str) -> String {
     }
 }
 
-/// Whether a line is as the page has it; how wide a column is doesn't count.
+/// Returns whether a line matches a pattern from the page, ignoring column widths.
 fn is_like(wanted: &str, line: &str) -> bool {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let (wanted, line) = (words(wanted), words(line));
@@ -183,7 +183,7 @@ fn is_like(wanted: &str, line: &str) -> bool {
     };
     let parts: Vec<&str> = parts.collect();
     for (index, part) in parts.iter().enumerate() {
-        // At least one character, and at the end all that is left.
+        // A wildcard matches at least one character. The last part must match the end of the line.
         let from = rest.chars().next().map_or(0, char::len_utf8);
         let found = match (index + 1 == parts.len(), rest.get(from..)) {
             (_, None) => None,

@@ -1,5 +1,5 @@
-//! Batch tokens, roles, networks and source paths on a cluster of three: through every node, over
-//! a restart, and with the same refusals everywhere.
+//! Batch tokens, token roles, CIDR binding and revocation by source path, on every node and across
+//! restarts.
 
 use tenure_client::proto::{
     CreateTokenRequest, GrantLeaseRequest, ListAccessorsRequest, Texts, TokenType,
@@ -18,10 +18,10 @@ fn batch(name: &str) -> CreateTokenRequest {
     }
 }
 
-/// Fails unless the call was refused with this code and reason.
+/// Checks that a call failed with this code and reason.
 fn refused<T>(what: &str, code: Code, reason: &str, answer: Result<T, Error>) -> Outcome<()> {
     match answer {
-        Ok(_) => Err(format!("{what}: was carried out")),
+        Ok(_) => Err(format!("{what}: unexpectedly succeeded")),
         Err(error) if error.code() == code && error.reason() == Some(reason) => Ok(()),
         Err(error) => Err(format!("{what}: {error:?}")),
     }
@@ -37,8 +37,8 @@ async fn everywhere(cluster: &ServerCluster, token: &Secret, lives: bool) -> Out
     Ok(())
 }
 
-/// Made through any node, good on all of them, and dead on all with the answer that ends its
-/// parent; a request that was made with it works through any node.
+/// A batch token created through any node works on all of them. It is invalid everywhere as soon as
+/// its parent's revocation is acknowledged.
 #[test]
 fn batch_tokens_live_and_die_on_every_node() {
     run("tokens::batch_tokens_live_and_die", async |scenario| {
@@ -56,7 +56,7 @@ fn batch_tokens_live_and_die_on_every_node() {
             let (orphan, _) = make(&root, orphan).await?;
             everywhere(&cluster, &child, true).await?;
             everywhere(&cluster, &orphan, true).await?;
-            // Writes of its own, through another node.
+            // The batch token can write through another node.
             let elsewhere = cluster.node((index + 1) % 3)?.client_of(&child);
             let grant = || GrantLeaseRequest {
                 path: format!("batch/{index}"),
@@ -94,7 +94,7 @@ fn batch_tokens_live_and_die_on_every_node() {
                 refused("its lease", Code::NotFound, "LEASE_NOT_FOUND", looked)?;
             }
         }
-        // Nothing is stored of it, and it outlives every process.
+        // A batch token is not stored, but survives a restart of every node.
         let (kept, _) = make(&cluster.client()?, batch("kept")).await?;
         for index in ALL {
             cluster.restart(index).await?;
@@ -105,7 +105,7 @@ fn batch_tokens_live_and_die_on_every_node() {
     });
 }
 
-/// What isn't a living batch token is refused with the one answer, whatever is wrong with it.
+/// Every invalid batch token gets the same error as an unknown token.
 #[test]
 fn a_forged_batch_token_is_no_token() {
     run("tokens::a_forged_batch_token", async |scenario| {
@@ -152,8 +152,8 @@ fn a_forged_batch_token_is_no_token() {
     });
 }
 
-/// The row `CIDR`: judged by the address that the caller has at the node it talks to, also where a
-/// standby passes the call on.
+/// CIDR binding is checked against the client's address at the receiving node, even when a standby
+/// forwards the call.
 #[test]
 fn a_bound_token_is_good_from_its_network_alone() {
     run("tokens::a_bound_token", async |scenario| {
@@ -184,8 +184,8 @@ fn a_bound_token_is_good_from_its_network_alone() {
     });
 }
 
-/// The row `by source path`: one answer, and no node accepts what was made there; what is made
-/// later lives, also over a restart.
+/// Once a source path's revocation is acknowledged, no node accepts its tokens. Later tokens are
+/// valid, and both remain true after a restart.
 #[test]
 fn a_source_path_is_revoked_in_one_commit() {
     run("tokens::a_source_path", async |scenario| {
@@ -236,7 +236,7 @@ fn a_source_path_is_revoked_in_one_commit() {
     });
 }
 
-/// Roles, lists, tuning and leases of tokens, each through another node than it was written by.
+/// Roles, lists, tuning and token leases are written through one node and read through another.
 #[test]
 fn roles_lists_and_tuning_are_the_same_on_every_node() {
     run("tokens::roles_lists_and_tuning", async |scenario| {

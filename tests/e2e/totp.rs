@@ -1,4 +1,4 @@
-//! One-time passwords: the recipe, and that a code counts once in the whole cluster.
+//! The TOTP engine: its guide, and single use of a code across the cluster.
 
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -19,7 +19,7 @@ fn the_recipe_for_totp_works() {
     });
 }
 
-/// semantics: "totp".
+/// See "totp" in docs/semantics.md.
 #[test]
 fn a_code_counts_once_over_all_nodes_and_a_leaders_death() {
     run("totp::a_code_counts_once", async |scenario| {
@@ -29,7 +29,7 @@ fn a_code_counts_once_over_all_nodes_and_a_leaders_death() {
         let mount = r#"{"type":"totp"}"#;
         let mounted = admin.ask("POST", "sys/mounts/totp", mount).await?;
         mounted.must_be(204)?;
-        // A day long, so that the test may take its time.
+        // A one-day period keeps the code valid for the whole test.
         let key = json!({ "key": "GEZDGNBVGY3TQOJQ", "period": "24h" }).to_string();
         let written = admin.ask("POST", "totp/keys/k", &key).await?;
         written.must_be(204)?;

@@ -1,4 +1,5 @@
-//! transit on real nodes: whoever is asked to use a key uses it itself, and the active node isn't needed for it.
+//! The transit engine on real nodes. Any node performs cryptographic operations itself, without the
+//! active node.
 
 use std::time::Duration;
 
@@ -10,15 +11,15 @@ use tokio::task::JoinSet;
 use crate::http_client::{Answer, Http};
 use crate::{ensure, others, recipes, run, start, text, three};
 
-/// `hello`.
+/// `hello` in base64.
 const HELLO: &str = "aGVsbG8=";
 
-/// Longer than the active node waits from one look for what is due to the next.
+/// Longer than the interval of the active node's periodic tasks.
 const LATE: Duration = Duration::from_secs(90);
-/// More than may log in at once.
+/// More than the limit on concurrent logins.
 const SIGNERS: usize = 120;
 
-/// A node, whose calls aren't passed on: where it would do that it answers 307.
+/// A client that disables forwarding, so a standby returns 307 for anything it cannot serve itself.
 struct Alone {
     http: Http,
     headers: String,
@@ -41,7 +42,7 @@ impl Alone {
         self.http.send("POST", &path, &self.headers, &body).await
     }
 
-    /// Uses keys in every way; gives a ciphertext.
+    /// Runs every kind of key operation, and returns a ciphertext.
     async fn use_keys(&mut self) -> Outcome<String> {
         let plaintext = json!({ "plaintext": HELLO });
         let made = self.write("encrypt/aes", &plaintext).await?.must_be(200)?;
@@ -82,7 +83,7 @@ impl Alone {
     }
 }
 
-/// How many calls a node has passed on to the active one.
+/// Returns how many calls a node has forwarded to the active node.
 async fn passed_on(cluster: &ServerCluster, index: usize) -> Outcome<f64> {
     let mut http = Http::plain(cluster.node(index)?.metrics, "").await?;
     let shown = http.send("GET", "/metrics", "", "").await?.must_be(200)?;
@@ -94,9 +95,8 @@ async fn passed_on(cluster: &ServerCluster, index: usize) -> Outcome<f64> {
     counts.sum::<Result<_, _>>().map_err(text)
 }
 
-/// semantics: "transit on any node".
-///
-/// Planted bug: an endpoint that uses keys isn't marked as one that any node answers. Caught: 307.
+/// See "transit on any node" in docs/semantics.md. Fails with 307 if an endpoint is not marked as
+/// running on standbys.
 #[test]
 fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
     run("transit::a_standby_uses_keys_itself", async |scenario| {
@@ -125,12 +125,12 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
         let mut alone = Alone::at(&cluster, standby).await?;
         alone.decrypt(&before).await?;
         let ciphertext = alone.use_keys().await?;
-        // It is a standby all the same: what changes a key isn't done there, and what it passes on is counted.
+        // Key changes still need the active node, and forwarding them is counted.
         let rotate = "keys/aes/rotate";
         alone.write(rotate, &json!({})).await?.must_be(307)?;
         let counted = passed_on(&cluster, standby).await?;
         ensure(counted == passed_on_before, || {
-            format!("{} calls were passed on", counted - passed_on_before)
+            format!("{} calls were forwarded", counted - passed_on_before)
         })?;
         let mut admin = Http::to(&cluster, standby, root.expose()).await?;
         let rotated = admin
@@ -142,7 +142,7 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
             format!("{counted} after {passed_on_before}")
         })?;
 
-        // All nodes have the same keys, also the one that comes back.
+        // All nodes have the same keys, including the resumed one.
         cluster.node_mut(paused)?.process()?.resume();
         for index in [active, paused] {
             Alone::at(&cluster, index)
@@ -154,9 +154,8 @@ fn a_standby_uses_keys_itself_while_the_active_node_is_paused() {
     });
 }
 
-/// semantics: "versions of keys". All nodes are down for two hours.
-///
-/// Planted bug: the active node doesn't do what is periodic. Caught: the version stayed 1.
+/// A key becomes due for rotation during a two-hour outage, and the periodic task rotates it. See
+/// "versions of keys" in docs/semantics.md.
 #[test]
 fn a_key_that_is_due_is_rotated_by_the_active_node() {
     run("transit::a_key_that_is_due", async |scenario| {
@@ -190,9 +189,8 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
     });
 }
 
-/// Signatures are short work: they don't take the few places of those who log in.
-///
-/// Planted bug: one pool for both. Caught: 503.
+/// Signing must not share the small worker pool of password logins, which would reject these calls
+/// with 503.
 #[test]
 fn many_sign_at_once() {
     run("transit::many_sign_at_once", async |scenario| {

@@ -1,4 +1,4 @@
-//! `listener "unix"`: gRPC and HTTP at a socket in the file system.
+//! gRPC and HTTP over a Unix socket (`listener "unix"`).
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,8 +10,8 @@ use tonic::transport::Endpoint;
 use crate::http_client::Http;
 use crate::{ensure, make, raw, run, start, text, wish};
 
-/// Clients there have no address, so that a token that is bound to networks isn't valid; one that is bound
-/// to nothing is. A server that is killed leaves its file, and the next one takes it over.
+/// Clients on a Unix socket have no IP address, so CIDR-bound tokens are rejected and others work.
+/// A killed server leaves its socket file behind, and the next one reuses it.
 #[test]
 fn clients_are_served_at_a_file() {
     run("unix_socket::clients_are_served", async |scenario| {
@@ -49,7 +49,7 @@ fn clients_are_served_at_a_file() {
             looked.map_err(text)?;
             if is_first {
                 cluster.node_mut(0)?.kill();
-                ensure(file.exists(), || "nobody was there to remove it".into())?;
+                ensure(file.exists(), || "the killed server's socket file is gone".into())?;
                 cluster.restart(0).await?;
                 cluster.unseal(0).await?;
             }

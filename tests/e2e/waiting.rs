@@ -1,4 +1,4 @@
-//! Calls that come while no node is active: clients that know one address alone don't notice an
+//! Calls wait while no node is active, so that a client with a single address does not notice an
 //! election.
 
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use tokio::task::JoinSet;
 use crate::http_client::Http;
 use crate::{ensure, others, run, three};
 
-/// Clients that write at once.
+/// Number of concurrent writers.
 const CLIENTS: usize = 16;
 
-/// The active node dies, then another one steps down: writes and reads through each of the others,
-/// begun in the middle of it, are carried out, once.
+/// The active node dies, and later another steps down. Reads and writes that start during each
+/// change succeed and are applied once.
 ///
-/// Planted bug: a standby without a leader refuses at once. Caught: 503.
+/// Fails with 503 if a standby without a leader rejects calls immediately.
 #[test]
 fn calls_wait_for_the_next_active_node() {
     run(
@@ -27,7 +27,7 @@ fn calls_wait_for_the_next_active_node() {
             let through = others(active);
             let mut clients = open(&cluster, &through).await?;
             cluster.node_mut(active)?.kill();
-            // They began when it was dead: it took none of them.
+            // The calls start after the kill, so none can have an unknown outcome.
             let (took, in_doubt) = write_all(&mut clients, "killed").await?;
             ensure(in_doubt.is_empty(), || format!("in doubt: {in_doubt:?}"))?;
             scenario.say(format!(
@@ -39,12 +39,12 @@ fn calls_wait_for_the_next_active_node() {
             cluster.unseal(active).await?;
             cluster.wait_complete().await?;
             let active = cluster.wait_active().await?;
-            // Through the one that steps down, too.
+            // Also call through the node that steps down.
             let mut clients = open(&cluster, &[0, 1, 2]).await?;
             let root = cluster.root_at(active)?;
             let (stepped, took) =
                 tokio::join!(root.step_down(), write_all(&mut clients, "stepped"));
-            // What was proposed when leadership left may be in doubt on a busy machine.
+            // On a busy machine, a write proposed during the transfer may have an unknown outcome.
             let (took, in_doubt) = took?;
             scenario.say(format!(
                 "stepped down ({stepped:?}): the slowest call took {took:?}"
@@ -62,7 +62,7 @@ async fn mount(cluster: &ServerCluster) -> Outcome<()> {
     http.ask("POST", "sys/mounts/kept", body)
         .await?
         .must_be(204)?;
-    // An upgrade of the mount may take a moment.
+    // The mount's upgrade may take a moment.
     until("the mount takes a write", SOON, async || {
         let answer = http
             .ask("POST", "kept/data/first", r#"{"data": {}}"#)
@@ -72,7 +72,7 @@ async fn mount(cluster: &ServerCluster) -> Outcome<()> {
     .await
 }
 
-/// Connections that are there before anything happens.
+/// Opens the client connections before the leader change.
 async fn open(cluster: &ServerCluster, through: &[usize]) -> Outcome<Vec<Http>> {
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
@@ -86,8 +86,8 @@ async fn open(cluster: &ServerCluster, through: &[usize]) -> Outcome<Vec<Http>> 
     Ok(clients)
 }
 
-/// Each writes once, and reads what it wrote: version 1, so it was written once. Gives the longest time,
-/// and whom the cluster told that it may have written.
+/// Each client writes once and checks that it created version 1. Returns the longest duration, and
+/// the clients whose write had an unknown outcome.
 async fn write_all(clients: &mut Vec<Http>, path: &str) -> Outcome<(Duration, Vec<usize>)> {
     let began = Instant::now();
     let mut calls = JoinSet::new();
@@ -130,8 +130,8 @@ async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Ou
     Ok(())
 }
 
-/// Without a quorum a call is refused in the end, with the word that nothing was done: before its own
-/// deadline, and after ten seconds at the latest.
+/// Without a quorum, a call fails as not applied, before its own deadline and after at most ten
+/// seconds.
 #[test]
 fn a_wait_has_an_end() {
     run("waiting::a_wait_has_an_end", async |scenario| {
@@ -149,7 +149,7 @@ fn a_wait_has_an_end() {
                 .create_token(Default::default())
                 .await;
             let took = began.elapsed();
-            let error = made.err().ok_or("a write without a quorum")?;
+            let error = made.err().ok_or("a write succeeded without a quorum")?;
             scenario.say(format!("{deadline:?}: {error} after {took:?}"));
             ensure(error.reason() == Some("NO_ACTIVE_NODE"), || {
                 error.to_string()

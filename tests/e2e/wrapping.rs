@@ -1,5 +1,5 @@
-//! Wrapped answers through the whole cluster: made and opened at any node, once, and not lost with the node
-//! that made them.
+//! Response wrapping in a cluster. Any node wraps and unwraps, a token unwraps only once, and
+//! wrapped responses survive failover.
 
 use prost::Message;
 use prost::bytes::Bytes;
@@ -11,7 +11,7 @@ use tonic::metadata::MetadataMap;
 use crate::http_client::{Answer, Http};
 use crate::{ensure, raw, recipes, run, text, three};
 
-/// A request of root to a node, whose answer is to be wrapped.
+/// Sends a request as root and asks for a wrapped response.
 async fn wrapped(
     cluster: &ServerCluster,
     index: usize,
@@ -64,7 +64,8 @@ fn an_answer_is_opened_once_at_any_node() {
             ensure(shown.text("/data/creation_path")? == "kv/a", || {
                 shown.body.clone()
             })?;
-            // It ends no token: a new one for its answer could be looked at for ever.
+            // A lookup does not consume the token, so wrapping its response would create tokens
+            // without limit.
             wrapped(&cluster, active, ("POST", "sys/wrapping/lookup", &lookup))
                 .await?
                 .must_be(400)?;
@@ -76,14 +77,15 @@ fn an_answer_is_opened_once_at_any_node() {
                 unwrap(&cluster, index, &token).await?.must_be(400)?;
             }
 
-            // What says nothing isn't wrapped, nor is a refusal.
+            // Empty responses and errors are not wrapped.
             wrapped(&cluster, standby, ("POST", "kv/b", secret))
                 .await?
                 .must_be(204)?;
             wrapped(&cluster, standby, ("GET", "kv/none", ""))
                 .await?
                 .must_be(404)?;
-            // Shares and root tokens can't be asked for again, so they don't wait for a second commit: nothing is begun.
+            // Shares and root tokens cannot be requested again, so they must not depend on a second
+            // commit. The request is rejected before an attempt starts.
             let attempt = "sys/generate-root/attempt";
             wrapped(&cluster, active, ("POST", attempt, "{}"))
                 .await?
@@ -92,7 +94,7 @@ fn an_answer_is_opened_once_at_any_node() {
             let shown = http.ask("GET", attempt, "").await?.must_be(200)?;
             ensure(shown.json()["started"] == false, || shown.body.clone())?;
 
-            // What a node makes in its own memory is, too.
+            // A join token, which a node generates in memory, can be wrapped too.
             let join = ("POST", "sys/storage/raft/join-token", "{}");
             let made = wrapped(&cluster, standby, join).await?.must_be(200)?;
             ensure(made.json()["data"].is_null(), || made.body.clone())?;
@@ -102,7 +104,7 @@ fn an_answer_is_opened_once_at_any_node() {
                 opened.body.clone()
             })?;
 
-            // It is where the next active node finds it.
+            // A wrapped response survives failover.
             let made = wrapped(&cluster, standby, ("POST", "auth/token/create", "{}")).await?;
             let accessor = made.text("/wrap_info/wrapped_accessor")?;
             cluster.node_mut(active)?.kill();
@@ -117,7 +119,7 @@ fn an_answer_is_opened_once_at_any_node() {
     );
 }
 
-/// The message is empty, and beside it stands where the answer waits.
+/// Over gRPC, the response message is empty and the wrap info is in the metadata.
 async fn over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
@@ -136,7 +138,7 @@ async fn over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         metadata,
     );
     let answer = answer.await.map_err(text)?;
-    ensure(answer.get_ref().is_empty(), || "the answer is bare".into())?;
+    ensure(answer.get_ref().is_empty(), || "the response was not wrapped".into())?;
     let info = answer.metadata().get_bin("tenure-wrap-info-bin");
     let info = info.ok_or("no wrap info")?.to_bytes().map_err(text)?;
     let info = v1::WrapInfo::decode(info).map_err(text)?;
@@ -147,8 +149,8 @@ async fn over_grpc(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     ensure(shown.contains("12345678901234567890"), || shown.clone())
 }
 
-/// A mount says nothing over HTTP, so its answer goes out as it is, the second time as well. What nodes alone
-/// say to one another, no client says.
+/// A mount call has no HTTP response body, so it is returned unwrapped, also when it is repeated.
+/// Also checks that clients cannot call internal methods.
 async fn what_cant_be_wrapped_is_repeated(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let channel = raw::channel(cluster, index)?;
     let root = cluster.root();
@@ -167,12 +169,12 @@ async fn what_cant_be_wrapped_is_repeated(cluster: &ServerCluster, index: usize)
         answers.push(answer.await.map_err(text)?.into_inner());
     }
     ensure(!answers[0].is_empty() && answers[0] == answers[1], || {
-        format!("the answers differ: {answers:?}")
+        format!("the responses differ: {answers:?}")
     })?;
     let path = "/tenure.internal.v1.Http/Refuse";
     match raw::call(&channel, path, Bytes::new(), Some(root.expose())).await {
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(()),
-        other => Err(format!("a client said what only nodes say: {other:?}")),
+        other => Err(format!("a client called an internal method: {other:?}")),
     }
 }
 

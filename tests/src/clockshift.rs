@@ -1,5 +1,5 @@
-//! A wrong wall clock for one process: sets it up to run on the `clockshift` library (see
-//! `faults/clockshift.c`), and moves its clock while it runs. The program has no knob for it.
+//! Skews the wall clock of one process by preloading `faults/clockshift.c`. The offset can change
+//! while the process runs, and the server needs no test-only option.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use crate::preload::library;
 
-/// The clock of one process.
+/// An adjustable wall clock offset for one process.
 #[derive(Clone, Debug)]
 pub struct ClockShift {
     file: PathBuf,
 }
 
 impl ClockShift {
-    /// A right clock, whose shift is kept in `file`.
+    /// Creates an offset of zero, stored in `file`.
     pub fn new(file: &Path) -> io::Result<Self> {
         fs::write(file, 0_i64.to_ne_bytes())?;
         Ok(Self {
@@ -23,7 +23,7 @@ impl ClockShift {
         })
     }
 
-    /// What a process must have in its environment to run on this clock.
+    /// Returns the environment variables that make a process use this clock.
     pub fn environment(&self) -> Vec<(String, String)> {
         let library = library("clockshift");
         vec![
@@ -35,9 +35,9 @@ impl ClockShift {
         ]
     }
 
-    /// Sets how far the clock is from true time, at once.
+    /// Sets the offset from real time. It takes effect immediately.
     pub fn set_ms(&self, shift: i64) -> io::Result<()> {
-        // Written in place: the process has this very file mapped.
+        // Write in place, because the process has this file memory-mapped.
         OpenOptions::new()
             .write(true)
             .open(&self.file)?

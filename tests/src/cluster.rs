@@ -1,4 +1,4 @@
-//! A cluster of bare raft nodes (`raft_node`), each a process with its own data folder.
+//! A cluster of bare Raft nodes (`raft_node`), each a process with its own data directory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,12 +18,12 @@ use crate::random::Random;
 use crate::scenario::Scenario;
 use crate::wait::{eventually, try_eventually};
 
-/// Bound of everything that a healthy cluster does in a second or two.
+/// The timeout for anything that takes a healthy cluster a second or two.
 pub const SOON: Duration = Duration::from_secs(30);
 const CALL_BOUND: Duration = Duration::from_secs(10);
 const GLANCE_BOUND: Duration = Duration::from_millis(400);
 
-/// How the nodes of a cluster run.
+/// Settings shared by all nodes of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
     /// Path of the `raft_node` binary (`env!("CARGO_BIN_EXE_raft_node")`).
@@ -32,14 +32,14 @@ pub struct ClusterOptions {
     pub nodes: usize,
     /// Log bytes after which a snapshot is built.
     pub snapshot_log_bytes: u64,
-    /// Log entries kept behind a snapshot.
+    /// Number of log entries retained after a snapshot.
     pub entries_kept: u64,
-    /// The disk of the lost-write library, when nodes run on it.
+    /// If set, nodes run on the `lostwrite` library with this simulated disk.
     pub disk: Option<Disk>,
 }
 
 impl ClusterOptions {
-    /// `nodes` nodes with ordinary settings.
+    /// Creates options for `nodes` nodes with default settings.
     pub fn new(binary: &str, nodes: usize) -> Self {
         Self {
             binary: PathBuf::from(binary),
@@ -51,29 +51,29 @@ impl ClusterOptions {
     }
 }
 
-/// One node: its folder and addresses, and its process while it runs.
+/// A node's directories, addresses and process.
 pub struct Node {
-    /// Its stable name.
+    /// The node name, which is stable across restarts.
     pub name: String,
-    /// Its data folder.
+    /// The data directory.
     pub data: PathBuf,
-    /// Its mirror, when it runs on the lost-write library.
+    /// The directory in which the `lostwrite` library mirrors synced data.
     pub mirror: PathBuf,
-    /// Its peer address.
+    /// The peer address.
     pub peer: SocketAddr,
-    /// Its control port.
+    /// The address of the control port.
     pub control: SocketAddr,
-    /// Its process.
+    /// The most recently started process.
     pub process: Option<Process>,
-    /// Environment of its next start.
+    /// Environment variables for the next start.
     pub environment: BTreeMap<String, String>,
-    /// Further arguments of its next start.
+    /// Extra arguments for the next start.
     pub arguments: Vec<String>,
     runs: usize,
 }
 
 impl Node {
-    /// A node that has not run yet.
+    /// Creates a node without starting it.
     pub fn new(dir: &Path, name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -88,7 +88,7 @@ impl Node {
         }
     }
 
-    /// Starts its process; doesn't wait for it.
+    /// Starts the process without waiting for it to be ready.
     pub fn spawn(&mut self, options: &ClusterOptions, logs: &Path) {
         let mut command = crate::command(&options.binary);
         command
@@ -112,54 +112,54 @@ impl Node {
         self.process = Some(Process::spawn(command, logs, &log).expect("start raft_node"));
     }
 
-    /// Whether its process runs.
+    /// Returns whether the process is running.
     pub fn runs(&mut self) -> bool {
         self.process
             .as_mut()
             .is_some_and(|process| process.exited().is_none())
     }
 
-    /// A connection to its control port.
+    /// Connects to the control port.
     pub fn connect(&self) -> Result<Control, CallError> {
         Control::connect(self.control, CALL_BOUND)
             .map_err(|error| CallError::NotApplied(format!("{}: {error}", self.name)))
     }
 
-    /// One call on a connection of its own.
+    /// Sends one command on a new connection.
     pub fn call(&self, line: &str) -> Result<String, CallError> {
         self.connect()?.call(line)
     }
 
-    /// Its status.
+    /// Returns the node's status.
     pub fn status(&self) -> Result<Status, CallError> {
         self.connect()?.status()
     }
 
-    /// Its status, if it says it soon: a paused node must not hold every look-up up.
+    /// Returns the status with a short timeout, so that a paused node does not delay every poll.
     fn glance(&self) -> Result<Status, CallError> {
         Control::connect(self.control, GLANCE_BOUND)
             .map_err(|error| CallError::NotApplied(format!("{}: {error}", self.name)))?
             .status()
     }
 
-    /// Waits until its control port answers; fails at once when the process ends.
+    /// Waits until the control port responds. Panics immediately if the process exits.
     pub fn wait_up(&mut self) -> Status {
         let bound = SOON;
         let found = try_eventually(bound, || match self.status() {
             Ok(status) => Ok(Ok(status)),
             Err(error) => match self.process.as_mut().and_then(Process::exited) {
-                Some(end) => Ok(Err(format!("{} ended: {end}", self.name))),
+                Some(end) => Ok(Err(format!("{} exited: {end}", self.name))),
                 None => Err(error),
             },
         });
         match found {
             Ok(Ok(status)) => status,
             Ok(Err(end)) => panic!("{end}\n{}", self.log_tail()),
-            Err(error) => panic!("{} not up: {error}\n{}", self.name, self.log_tail()),
+            Err(error) => panic!("{} did not start: {error}\n{}", self.name, self.log_tail()),
         }
     }
 
-    /// The last lines of its log.
+    /// Returns the last lines of the log.
     pub fn log_tail(&self) -> String {
         self.process
             .as_ref()
@@ -167,7 +167,7 @@ impl Node {
             .unwrap_or_default()
     }
 
-    /// Everything that its present run has logged.
+    /// Returns the whole log of the current process.
     pub fn log(&self) -> String {
         let path = self
             .process
@@ -182,17 +182,16 @@ impl Node {
 
 /// A running cluster.
 pub struct Cluster {
-    /// Its nodes; the first one was bootstrapped, the others joined by token.
+    /// The nodes. The first was bootstrapped, and the others joined with a token.
     pub nodes: Vec<Node>,
-    /// How they run.
+    /// Settings shared by all nodes.
     pub options: ClusterOptions,
     dir: PathBuf,
     logs: PathBuf,
 }
 
 impl Cluster {
-    /// Brings a cluster up: one node is bootstrapped, the others join by token, and all are
-    /// voters when this returns.
+    /// Bootstraps one node, joins the others with tokens, and waits until all are voters.
     pub fn start(scenario: &Scenario, options: ClusterOptions) -> Self {
         let mut cluster = Self::unstarted(scenario, options);
         cluster.bootstrap();
@@ -205,7 +204,7 @@ impl Cluster {
         cluster
     }
 
-    /// The nodes of a cluster, none of them started.
+    /// Creates a cluster without starting any node.
     pub fn unstarted(scenario: &Scenario, options: ClusterOptions) -> Self {
         let dir = scenario.dir().to_owned();
         let nodes = (1..=options.nodes)
@@ -227,7 +226,7 @@ impl Cluster {
         self.wait_active();
     }
 
-    /// Adds a node that has not run yet; gives its index.
+    /// Adds a node without starting it, and returns its index.
     pub fn add(&mut self, name: &str, folder: &str) -> usize {
         let mut node = Node::new(&self.dir, folder);
         node.name = name.to_owned();
@@ -240,13 +239,13 @@ impl Cluster {
         self.nodes[index].spawn(&self.options, &self.logs);
     }
 
-    /// Starts a node again and waits until it answers.
+    /// Restarts a node and waits until it responds.
     pub fn restart(&mut self, index: usize) -> Status {
         self.spawn(index);
         self.nodes[index].wait_up()
     }
 
-    /// Starts all nodes that don't run, and waits until they answer.
+    /// Restarts all stopped nodes and waits until they respond.
     pub fn restart_all(&mut self) {
         let down: Vec<usize> = (0..self.nodes.len())
             .filter(|&index| !self.nodes[index].runs())
@@ -259,14 +258,14 @@ impl Cluster {
         }
     }
 
-    /// kill -9 of one node.
+    /// Kills one node with SIGKILL.
     pub fn kill(&mut self, index: usize) {
         if let Some(process) = &mut self.nodes[index].process {
             process.kill();
         }
     }
 
-    /// kill -9 of all nodes at once.
+    /// Kills all nodes at the same time with SIGKILL.
     pub fn kill_all(&mut self) {
         for node in &mut self.nodes {
             if let Some(process) = &mut node.process {
@@ -278,7 +277,7 @@ impl Cluster {
         }
     }
 
-    /// The process of a node that was started.
+    /// Returns a node's process. The node must have been started.
     pub fn process(&mut self, index: usize) -> &mut Process {
         self.nodes[index]
             .process
@@ -286,7 +285,7 @@ impl Cluster {
             .expect("the node was started")
     }
 
-    /// Kills all nodes and leaves in their folders what a power cut would have left.
+    /// Simulates power loss: kills all nodes and discards their unsynced data.
     pub fn cut_power(&mut self, mut torn: Option<&mut Random>) -> Lost {
         self.kill_all();
         let mut lost = Lost::default();
@@ -299,8 +298,8 @@ impl Cluster {
         lost
     }
 
-    /// Joins a running node by a fresh token. While the membership changes for another node
-    /// the cluster asks to try again.
+    /// Joins a running node with a new token. Retries while another membership change is in
+    /// progress.
     pub fn join(&mut self, index: usize) {
         let token = self.mint(300_000);
         eventually("join", SOON, || {
@@ -314,7 +313,7 @@ impl Cluster {
         });
     }
 
-    /// A join token from the active node.
+    /// Requests a join token from the active node.
     pub fn mint(&mut self, ttl_ms: u64) -> String {
         let active = self.wait_active();
         eventually("a join token", SOON, || {
@@ -322,7 +321,7 @@ impl Cluster {
         })
     }
 
-    /// Lets a node join with a token, at whichever node is active.
+    /// Makes a node join through the active node, using `token`.
     pub fn join_with(&mut self, index: usize, token: &str) -> Result<String, CallError> {
         let active = self.wait_active();
         let address = self.nodes[active].peer;
@@ -331,7 +330,7 @@ impl Cluster {
         connection.call(&format!("join {address} {token}"))
     }
 
-    /// The active node, if one says that it is.
+    /// Returns the node that reports being active in the highest term, if any.
     pub fn active(&self) -> Option<usize> {
         let mut found: Option<(u64, usize)> = None;
         for (index, node) in self.nodes.iter().enumerate() {
@@ -377,7 +376,7 @@ impl Cluster {
         });
     }
 
-    /// Waits until every running node has applied what the active one has.
+    /// Waits until every running node has reached the active node's applied index.
     pub fn wait_caught_up(&mut self) {
         let active = self.wait_active();
         let goal = eventually("status", SOON, || self.nodes[active].status()).applied;
@@ -392,12 +391,12 @@ impl Cluster {
         }
     }
 
-    /// All control ports.
+    /// Returns the control addresses of all nodes.
     pub fn controls(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.control).collect()
     }
 
-    /// Who is what, for messages.
+    /// Describes the status of each node, for failure messages.
     pub fn states(&self) -> String {
         let mut text = String::new();
         for node in &self.nodes {
@@ -410,8 +409,9 @@ impl Cluster {
         text
     }
 
-    /// Reads the whole state through every running node and judges it: nothing that was
-    /// acknowledged is lost, all nodes agree, no node voted twice, one leader a term.
+    /// Reads the whole state through every running node. Checks that no acknowledged write was
+    /// lost, that all nodes agree, that no node voted twice in a term, and that each term had one
+    /// leader.
     pub fn verify(&mut self, ledger: &Ledger) -> Result<(), String> {
         let mut first: Option<(String, Records)> = None;
         for index in 0..self.nodes.len() {
@@ -420,7 +420,7 @@ impl Cluster {
             }
             let node = &self.nodes[index];
             let (revision, records) = try_eventually(SOON, || node.connect()?.dump())
-                .map_err(|error| format!("no linearizable read through {}: {error}", node.name))?;
+                .map_err(|error| format!("linearizable read through {} failed: {error}", node.name))?;
             ledger
                 .check(revision, &records)
                 .map_err(|text| format!("{}: {text}", node.name))?;

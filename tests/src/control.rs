@@ -1,4 +1,4 @@
-//! The client of a raft node's control port: a line for a call, a line for its answer
+//! A client for the control port of `raft_node`. Each command is one line, and so is each response
 //! (`ok …` or `err <kind> …`).
 
 use std::fmt;
@@ -12,18 +12,18 @@ use crate::ledger::Records;
 
 const CONNECT_BOUND: Duration = Duration::from_secs(2);
 
-/// Why a call gave no result.
+/// The reason a command failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallError {
-    /// The node refused, and nothing was applied: another leader is named if it knows one.
+    /// The node is not active, and nothing was applied. Holds the leader's ID, if known.
     NotActive(Option<u64>),
-    /// Read set changed, or compare-and-set met another value: nothing was applied.
+    /// The read set changed or a compare-and-set failed. Nothing was applied.
     Conflict(String),
     /// Nothing was applied.
     NotApplied(String),
-    /// It may have been applied, or be applied later.
+    /// The command may have been applied, or may be applied later.
     Unknown(String),
-    /// The node answered with another error; nothing was applied.
+    /// The node returned another error. Nothing was applied.
     Refused(String),
 }
 
@@ -34,40 +34,40 @@ impl fmt::Display for CallError {
 }
 
 impl CallError {
-    /// Whether the write may take effect.
+    /// Returns whether the write may take effect despite the error.
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_))
     }
 }
 
-/// What a node says of itself.
+/// A node's self-reported status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
-    /// Its id; 0 before it has one.
+    /// The node ID, or 0 if none is assigned yet.
     pub id: u64,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// Whether it leads.
+    /// Whether the node is the Raft leader.
     pub leads: bool,
-    /// Whether it leads and has activated.
+    /// Whether the node is the leader and accepts transactions.
     pub active: bool,
-    /// The leader that it knows.
+    /// The leader's ID, if known.
     pub leader: Option<u64>,
     /// Index of the last applied entry.
     pub applied: u64,
-    /// Revision of its state.
+    /// Revision of the applied state.
     pub revision: u64,
-    /// Cluster time of its state.
+    /// Cluster time of the applied state.
     pub time_ms: u64,
-    /// Index of the last entry in its log.
+    /// Index of the last log entry.
     pub last_log: u64,
-    /// Index that its last snapshot covers.
+    /// Index of the last entry in the latest snapshot.
     pub snapshot: u64,
-    /// Voters that it knows.
+    /// Voter IDs in the node's view of the membership.
     pub voters: Vec<u64>,
-    /// Learners that it knows.
+    /// Learner IDs in the node's view of the membership.
     pub learners: Vec<u64>,
-    /// Generation of its state: grows when a snapshot is installed.
+    /// The state generation, which increases when a snapshot is installed.
     pub generation: u64,
 }
 
@@ -77,7 +77,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// Connects; calls give up after `bound`.
+    /// Connects, and applies `timeout` to each read and write.
     pub fn connect(address: SocketAddr, bound: Duration) -> std::io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, CONNECT_BOUND)?;
         stream.set_nodelay(true)?;
@@ -88,13 +88,13 @@ impl Control {
         })
     }
 
-    /// One call. After a transport error the connection is of no more use.
+    /// Sends a command and returns its response. A transport error makes the connection unusable.
     pub fn call(&mut self, line: &str) -> Result<String, CallError> {
         self.send(line)?;
         self.receive()
     }
 
-    /// Sends a call without waiting for its answer: a paused node finds it when it wakes.
+    /// Sends a command without waiting for the response. A paused node reads it when it resumes.
     pub fn send(&mut self, line: &str) -> Result<(), CallError> {
         let sent = self
             .reader
@@ -103,7 +103,7 @@ impl Control {
         sent.map_err(|error| CallError::Unknown(error.to_string()))
     }
 
-    /// The answer to the call that was sent first.
+    /// Returns the response to the oldest outstanding command.
     pub fn receive(&mut self) -> Result<String, CallError> {
         let unknown = |error: std::io::Error| CallError::Unknown(error.to_string());
         let mut answer = String::new();
@@ -114,27 +114,26 @@ impl Control {
         parse(answer.trim_end())
     }
 
-    /// Writes a key without a condition.
+    /// Writes a key unconditionally.
     pub fn put(&mut self, key: &str, value: &str) -> Result<u64, CallError> {
         number(self.call(&format!("put {key} {value}"))?)
     }
 
-    /// Writes `new` if the key holds `expected` (`None`: if there is no such key).
+    /// Writes `new` if the key holds `expected`. `None` requires the key to be absent.
     pub fn cas(&mut self, key: &str, expected: Option<&str>, new: &str) -> Result<u64, CallError> {
         number(self.call(&format!("cas {key} {} {new}", expected.unwrap_or("-")))?)
     }
 
-    /// Reads by `how`: `get` (lease), `getri` (ReadIndex) or `getlocal` (whatever the node
-    /// has: not linearizable).
+    /// Reads a key. `command` is `get` (leader lease), `getri` (ReadIndex) or `getlocal` (local
+    /// state, not linearizable).
     pub fn read(&mut self, how: &str, key: &str) -> Result<Option<String>, CallError> {
         self.call(&format!("{how} {key}"))
             .map(|answer| value_of(&answer))
     }
 
-    /// All records, read through ReadIndex: the state's revision, and value and revision by
-    /// key.
+    /// Reads all records through ReadIndex, and returns them with the state's revision.
     pub fn dump(&mut self) -> Result<(u64, Records), CallError> {
-        let broken = || CallError::Refused("not a dump".to_owned());
+        let broken = || CallError::Refused("malformed dump".to_owned());
         let text = self.call("dump")?;
         let value: Value = serde_json::from_str(&text).map_err(|_| broken())?;
         let revision = value["revision"].as_u64().ok_or_else(broken)?;
@@ -147,7 +146,7 @@ impl Control {
         Ok((revision, records))
     }
 
-    /// The node's status.
+    /// Returns the node's status.
     pub fn status(&mut self) -> Result<Status, CallError> {
         let text = self.call("status")?;
         let value: Value = serde_json::from_str(&text)
@@ -175,7 +174,7 @@ impl Control {
     }
 }
 
-/// The value in the answer to a read.
+/// Extracts the value from the response to a read.
 pub fn value_of(answer: &str) -> Option<String> {
     answer
         .split_once(' ')

@@ -1,9 +1,10 @@
-//! What must hold over the whole life of a cluster, judged by the trace lines of its nodes:
-//! a node's vote in a term never changes, across restarts too, and a term has one leader.
+//! Checks Raft's election safety from the nodes' logs. A node never changes its vote within a term,
+//! even across restarts, and each term has at most one leader.
 //!
-//! The lines: `vote saved term=<t> node_id=<n> committed=<c>` once a vote is on disk, before
-//! it is answered; `leading term=<t> id=<n>`. A committed vote is no grant: it says that a
-//! quorum elected this node, and a node that voted for another follows it all the same.
+//! A node logs `vote saved term=<t> node_id=<n> committed=<c>` once a vote is on disk and before it
+//! responds, and `leading term=<t> id=<n>` when it becomes leader. A committed vote is not a
+//! granted vote. It records that a quorum elected that node, which the others follow even if they
+//! voted for another candidate.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -60,12 +61,12 @@ pub fn check(logs: &Path) -> Result<Summary, String> {
     Ok(summary)
 }
 
-/// What was judged: a check that saw nothing proves nothing.
+/// Counts what was checked, so that tests can detect a vacuous pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Votes saved.
+    /// Number of saved votes.
     pub votes: usize,
-    /// Leaderships begun.
+    /// Number of times a node became leader.
     pub leaders: usize,
 }
 
@@ -94,7 +95,7 @@ mod tests {
     use super::*;
 
     fn judge(files: &[(&str, &str)]) -> Result<Summary, String> {
-        let dir = tempfile::tempdir().expect("folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         for (name, text) in files {
             fs::write(dir.path().join(name), text).expect("log");
         }

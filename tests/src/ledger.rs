@@ -1,14 +1,14 @@
-//! What clients were told: the writes acknowledged, those whose fate is unknown, and those
-//! that were refused. After any fault the first must be there, the last must not.
+//! Records the outcome of each write as its client saw it: acknowledged, unknown or rejected. After
+//! any fault, acknowledged writes must be present and rejected writes must be absent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::control::CallError;
 
-/// A state as a client reads it: value and revision by key.
+/// Maps each key to its value and revision.
 pub type Records = BTreeMap<String, (String, u64)>;
 
-/// The ledger of one run. Every key is written once, with a value of its own.
+/// The write outcomes of one run. Each key is written once, with a unique value.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     acked: BTreeMap<String, (String, u64)>,
@@ -19,13 +19,13 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Notes how a write ended.
+    /// Records the outcome of a write.
     pub fn note(&mut self, key: String, value: String, outcome: &Result<u64, CallError>) {
         match outcome {
             Ok(revision) => {
                 if let Some(other) = self.revisions.insert(*revision, key.clone()) {
                     self.broken
-                        .push(format!("revision {revision} went to {other} and {key}"));
+                        .push(format!("revision {revision} was assigned to both {other} and {key}"));
                 }
                 self.acked.insert(key, (value, *revision));
             }
@@ -38,12 +38,12 @@ impl Ledger {
         }
     }
 
-    /// Takes over the notes of another client.
+    /// Merges another client's ledger into this one.
     pub fn merge(&mut self, other: Self) {
         for (revision, key) in other.revisions {
             if let Some(first) = self.revisions.insert(revision, key.clone()) {
                 self.broken
-                    .push(format!("revision {revision} went to {first} and {key}"));
+                    .push(format!("revision {revision} was assigned to both {first} and {key}"));
             }
         }
         self.acked.extend(other.acked);
@@ -57,7 +57,7 @@ impl Ledger {
         self.acked.len()
     }
 
-    /// Number of writes of unknown fate.
+    /// Number of writes with an unknown outcome.
     pub fn unknown(&self) -> usize {
         self.unknown.len()
     }
@@ -71,12 +71,12 @@ impl Ledger {
             .unwrap_or_default()
     }
 
-    /// Judges a state. `Err` says what was lost, changed or made up.
+    /// Checks a state against the ledger. The error lists lost, changed and unexpected records.
     pub fn check(&self, revision: u64, records: &Records) -> Result<(), String> {
         let mut faults = self.broken.clone();
         if revision < self.revision() {
             faults.push(format!(
-                "revision went back: {revision} < {}",
+                "revision decreased: {revision} < {}",
                 self.revision()
             ));
         }
@@ -93,11 +93,11 @@ impl Ledger {
         }
         for (key, (value, _)) in records {
             if self.refused.contains(key) {
-                faults.push(format!("refused write applied: {key}"));
+                faults.push(format!("rejected write was applied: {key}"));
             } else if self.unknown.get(key).is_some_and(|sent| sent != value) {
-                faults.push(format!("write garbled: {key}"));
+                faults.push(format!("write was corrupted: {key}"));
             } else if !self.acked.contains_key(key) && !self.unknown.contains_key(key) {
-                faults.push(format!("nobody wrote {key}"));
+                faults.push(format!("unexpected key: {key}"));
             }
         }
         if faults.is_empty() {
@@ -105,7 +105,7 @@ impl Ledger {
         }
         let shown = faults.len().min(8);
         Err(format!(
-            "{} faults: {}",
+            "{} violations: {}",
             faults.len(),
             faults[..shown].join("; ")
         ))

@@ -1,13 +1,13 @@
-//! The fault-test harness: nodes as real processes, load with a ledger of what was
-//! acknowledged, faults (kill, pause, power cut, failpoints, wrong clocks, cut links, a disk
-//! that takes nothing), and the checks that must hold afterwards. It never looks inside a
-//! node: it judges by what clients were told, by what is on disk after a restart, and by the
-//! trace lines a node writes.
+//! The test harness. It runs nodes as real processes, generates load, injects faults (kill, pause,
+//! power loss, failpoints, clock skew, network partitions, a full disk) and checks invariants
+//! afterwards.
 //!
-//! Every run has a seed. A failing scenario prints it with the command that replays it, and
-//! keeps its folder. `TENURE_FAULT_SEED` sets the seed, `TENURE_FAULT_SCALE` (default 1)
-//! multiplies the number of rounds: a change runs with 1, the full figures of GUARANTEES.md
-//! with 100.
+//! Tests treat a node as a black box. They rely only on client responses, on the data on disk after
+//! a restart, and on the node's log.
+//!
+//! Every run has a seed. A failing scenario prints the seed with a command to replay it, and keeps
+//! its directory. `TENURE_FAULT_SEED` sets the seed. `TENURE_FAULT_SCALE` multiplies the number of
+//! rounds: the default is 1, and the figures in GUARANTEES.md use 100.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 

@@ -1,40 +1,41 @@
-//! A linearizability checker for one register: the search of Wing and Gong with the memo of
-//! Lowe. A history is accepted if its operations can be put in one order that respects real
-//! time and in which every read sees the last write.
+//! A linearizability checker for one register, using Wing and Gong's search with Lowe's
+//! memoization. A history is accepted if its operations have a total order that respects real time
+//! and in which every read returns the latest write.
 //!
-//! Every written value is unique within its history.
+//! Every written value must be unique within its history.
 
 use std::collections::HashSet;
 
-/// What an operation did.
+/// The effect of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// It saw this value (`None`: no such key).
+    /// Read this value. `None` means that the key was absent.
     Read(Option<u64>),
-    /// It wrote this value.
+    /// Wrote this value.
     Write(u64),
-    /// It replaced the first value by the second.
+    /// Replaced the first value with the second.
     Swap(Option<u64>, u64),
 }
 
-/// One operation of a client. Operations that certainly did nothing are not recorded.
+/// A client operation. Operations known to have had no effect are not recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// What it did.
+    /// The operation's effect.
     pub action: Action,
-    /// When it was called; any clock that all clients share.
+    /// Invocation time, on any clock that all clients share.
     pub called: u64,
-    /// When its answer came; `None` if its fate is unknown.
+    /// Response time, or `None` if the outcome is unknown.
     pub returned: Option<u64>,
 }
 
-/// Whether a history is linearizable. The register starts without a value.
+/// Returns whether a history is linearizable. The register starts empty.
 pub fn linearizable(history: &[Operation]) -> bool {
     Search::new(&prune(history)).run()
 }
 
-/// Leaves out what can't matter: reads that were not answered, and writes of unknown fate
-/// whose value nobody saw (if an order with such a write exists, so does one without it).
+/// Removes operations that cannot affect the result: reads with no response, and writes with an
+/// unknown outcome whose value was never observed. If a valid order includes such a write, one
+/// without it also exists.
 fn prune(history: &[Operation]) -> Vec<Operation> {
     let seen: HashSet<u64> = history
         .iter()
@@ -63,7 +64,7 @@ struct Event {
 
 struct Search<'a> {
     history: &'a [Operation],
-    /// Calls and returns in the order of time, as a linked list; the first is a sentinel.
+    /// Calls and returns in time order, as a linked list. The first element is a sentinel.
     events: Vec<Event>,
     calls: Vec<usize>,
     returns: Vec<usize>,
@@ -80,7 +81,7 @@ impl<'a> Search<'a> {
                 order.push((returned, true, index));
             }
         }
-        // At the same time calls come before returns: that only allows more orders.
+        // On a tie, calls sort before returns, which only permits more orders.
         order.sort_unstable();
         let mut events = vec![Event {
             operation: 0,
@@ -142,7 +143,7 @@ impl<'a> Search<'a> {
                 at = self.events[at].next;
                 continue;
             }
-            // A return whose call was not placed: go back.
+            // This operation returned before it was linearized, so backtrack.
             let Some((operation, before)) = path.pop() else {
                 return false;
             };
@@ -231,7 +232,7 @@ mod tests {
             op(Read(Some(1)), 1, 2),
             op(Read(None), 3, 4),
         ];
-        assert!(!linearizable(&overlapping), "once seen, a write stays seen");
+        assert!(!linearizable(&overlapping), "an observed write must stay visible");
     }
 
     #[test]
@@ -265,7 +266,7 @@ mod tests {
         ]));
     }
 
-    /// Histories made from a true order are accepted; with one read made stale they are not.
+    /// Histories generated from a valid order are accepted. Adding one stale read makes them fail.
     #[test]
     fn random_histories() {
         for seed in 0..50 {

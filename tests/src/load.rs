@@ -1,5 +1,5 @@
-//! Writers: clients that write new keys as fast as they are answered, follow the leader,
-//! and note in a ledger what they were told.
+//! A write load for bare Raft nodes. Each client writes new keys in a closed loop, follows the
+//! leader, and records the outcomes in a ledger.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -80,12 +80,12 @@ impl Load {
         self.last_ack.lock().expect("time").elapsed()
     }
 
-    /// Takes over the ledger of an earlier load on the same cluster.
+    /// Includes the ledger of an earlier load on the same cluster.
     pub fn continue_from(&mut self, earlier: Ledger) {
         self.earlier.merge(earlier);
     }
 
-    /// Ends the load and gives its ledger.
+    /// Stops the load and returns its ledger.
     pub fn finish(mut self) -> Ledger {
         self.stop.store(true, Ordering::Relaxed);
         let mut ledger = std::mem::take(&mut self.earlier);
@@ -138,7 +138,7 @@ impl Writer {
         ledger
     }
 
-    /// `None`: nothing was sent.
+    /// Returns `None` if the write was not sent.
     fn put(&mut self, key: &str, value: &str) -> Option<Result<u64, CallError>> {
         if self.connection.is_none() {
             self.connection = Control::connect(self.controls[self.target], CALL_BOUND).ok();

@@ -1,5 +1,5 @@
-//! Power cuts: sets a process up to run on the `lostwrite` library (see `faults/lostwrite.c`),
-//! and makes the data folder that a power cut would have left behind.
+//! Simulates power loss. A process runs with `faults/lostwrite.c` preloaded, which mirrors its
+//! synced data. After a kill, the mirror replaces the data directory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -10,22 +10,23 @@ use crate::preload::library;
 use crate::process::copy_dir;
 use crate::random::Random;
 
-/// How the disk behaves.
+/// Settings of the simulated disk.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    /// Every sync waits so long before anything is durable.
+    /// Delay before each sync makes data durable, in microseconds.
     pub sync_us: u64,
-    /// Syncs of paths that contain one of these are swallowed: the planted bug.
+    /// Syncs are ignored for paths that contain any of these strings. Tests use this to inject a
+    /// durability bug.
     pub ignore_sync: Vec<String>,
 }
 
 /// Sets `command` up to mirror `root` to `mirror`.
 pub fn preload(command: &mut Command, root: &Path, mirror: &Path, disk: &Disk) {
-    fs::create_dir_all(root).expect("data folder");
+    fs::create_dir_all(root).expect("data directory");
     fs::create_dir_all(mirror).expect("mirror");
     command
         .env("LD_PRELOAD", library("lostwrite"))
-        .env("LOSTWRITE_ROOT", root.canonicalize().expect("data folder"))
+        .env("LOSTWRITE_ROOT", root.canonicalize().expect("data directory"))
         .env("LOSTWRITE_MIRROR", mirror.canonicalize().expect("mirror"));
     if disk.sync_us > 0 {
         command.env("LOSTWRITE_SYNC_US", disk.sync_us.to_string());
@@ -35,18 +36,18 @@ pub fn preload(command: &mut Command, root: &Path, mirror: &Path, disk: &Disk) {
     }
 }
 
-/// What a power cut took.
+/// The data lost in a simulated power failure.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lost {
-    /// Bytes that were written and are gone.
+    /// Number of written bytes that were lost.
     pub bytes: u64,
-    /// Files that are gone altogether.
+    /// Number of files that were lost entirely.
     pub files: u64,
 }
 
-/// Cuts the power of a node that was killed: its data folder becomes what the mirror holds,
-/// and the mirror starts anew as a copy of that. With `torn`, files keep a random part of
-/// their unsynced tail, as a disk that was in the middle of writing them would.
+/// Replaces a killed node's data directory with its mirror, then resets the mirror to a copy of the
+/// result. With `torn`, each file keeps a random prefix of its unsynced tail, which simulates torn
+/// writes.
 pub fn cut_power(root: &Path, mirror: &Path, torn: Option<&mut Random>) -> io::Result<Lost> {
     let store = mirror.join(".lostwrite");
     if store.exists() {

@@ -1,5 +1,5 @@
-//! AWS, as moto plays it: a server of its own for the test that needs it. It judges signatures and policies from the moment
-//! that it is there. AWS's own client speaks to it, boto3.
+//! Runs moto, an AWS simulator, for one test. Once started, it enforces request signatures and IAM
+//! policies. Tests access it with boto3.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use crate::{installed, ports, try_eventually};
 
 const BOUND: Duration = Duration::from_secs(60);
 
-/// What each script begins with.
+/// Prepended to every script.
 const PRELUDE: &str = "
 import boto3, json, os, sys
 from botocore.config import Config
@@ -22,7 +22,8 @@ def client(name):
                         config=Config(retries={'total_max_attempts': 1}, connect_timeout=5, read_timeout=20))
 ";
 
-/// An administrator with a key, a role that anybody in the account may assume, a bucket, a key of KMS.
+/// Creates an administrator with an access key, a role that anyone in the account can assume, a
+/// bucket and a KMS key.
 const ACCOUNT: &str = r#"
 iam, everything = client('iam'), {'Version': '2012-10-17', 'Statement': [{'Effect': 'Allow', 'Action': '*', 'Resource': '*'}]}
 iam.create_user(UserName='admin')
@@ -42,27 +43,27 @@ print(json.dumps({'id': key['AccessKeyId'], 'secret': key['SecretAccessKey'], 'r
 /// An access key.
 #[derive(Clone, Debug, Default)]
 pub struct AwsKey {
-    /// Its id.
+    /// The access key ID.
     pub id: String,
-    /// Its secret.
+    /// The secret access key.
     pub secret: String,
-    /// What a temporary one is shown with; empty: it is none.
+    /// The session token of temporary credentials, or empty.
     pub token: String,
 }
 
-/// A server. It ends with this.
+/// A moto server, which is killed on drop.
 pub struct Moto {
-    /// Where it listens.
+    /// The listen address.
     pub address: SocketAddr,
-    /// Its process, to pause it.
+    /// The process, which tests can pause.
     pub process: Process,
-    /// The key of the administrator.
+    /// The administrator's access key.
     pub admin: AwsKey,
     /// ARN of a role.
     pub role: String,
-    /// ARN of a policy that lets somebody list buckets.
+    /// ARN of a policy that allows listing buckets.
     pub policy: String,
-    /// A key of KMS.
+    /// ID of a KMS key.
     pub kms_key: String,
     python: PathBuf,
 }
@@ -72,7 +73,7 @@ fn text(error: impl std::fmt::Display) -> String {
 }
 
 impl Moto {
-    /// Starts a new one.
+    /// Starts a server and sets up the account.
     pub fn start(logs: &Path) -> Outcome<Self> {
         let address = ports::free_address();
         let mut command = crate::command(installed("moto", &["moto_server"])?);
@@ -119,12 +120,12 @@ r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content
         Ok(moto)
     }
 
-    /// Its address as a URL.
+    /// Returns the endpoint URL.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Runs a script with AWS's client, by these keys, and gives what it prints.
+    /// Runs a boto3 script with the given credentials and returns its output.
     pub fn run(&self, key: &AwsKey, script: &str) -> Outcome<String> {
         let mut command = crate::command(&self.python);
         command
@@ -142,7 +143,7 @@ r.urlopen(r.Request(os.environ['MOTO'] + '/moto-api/reset-auth', b'0', {'content
         }
     }
 
-    /// A temporary key of the role, such as a machine has.
+    /// Returns temporary credentials for the role, like those of an EC2 instance.
     pub fn assume_role(&self) -> Outcome<AwsKey> {
         let script = format!(
             "key = client('sts').assume_role(RoleArn='{}', RoleSessionName='machine')['Credentials']
@@ -151,7 +152,7 @@ print(key['AccessKeyId'], key['SecretAccessKey'], key['SessionToken'])",
         );
         let said = self.run(&self.admin, &script)?;
         let mut words = said.split(' ').map(str::to_owned);
-        let mut word = || words.next().ok_or("that is no key");
+        let mut word = || words.next().ok_or("incomplete credentials in the script's output");
         Ok(AwsKey {
             id: word()?,
             secret: word()?,
@@ -159,7 +160,7 @@ print(key['AccessKeyId'], key['SecretAccessKey'], key['SessionToken'])",
         })
     }
 
-    /// Whether a key works now, and has the rights of a reader and no others.
+    /// Returns whether `key` is currently valid. Fails unless a valid key has read-only access.
     pub fn lets_read(&self, key: &AwsKey) -> Outcome<bool> {
         let script = "
 from botocore.exceptions import ClientError
@@ -183,7 +184,7 @@ except ClientError:
         }
     }
 
-    /// The users that Tenure has made and that are there now.
+    /// Returns the existing IAM users that Tenure created.
     pub fn users(&self) -> Outcome<Vec<String>> {
         let script = "[print(u['UserName']) for u in client('iam').list_users()['Users'] if u['UserName'] not in ('admin', 'logins')]";
         let names = self.run(&self.admin, script)?;

@@ -1,6 +1,6 @@
-//! Addresses for nodes. Each test process has a loopback address of its own (all of
-//! 127.0.0.0/8 is local on Linux), so that two test runs never meet, and no outgoing
-//! connection takes a port of a node that is being restarted.
+//! Allocates addresses for nodes. Each test process has its own loopback address (all of
+//! 127.0.0.0/8 is local on Linux). Concurrent test runs therefore never collide, and an outgoing
+//! connection cannot take the port of a restarting node.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
@@ -11,7 +11,7 @@ static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 /// The loopback address of this test process.
 pub fn loopback() -> IpAddr {
     let pid = std::process::id();
-    // Pids are below 2^22: the second byte is 64 to 127, so 127.0.0.1 is never among them.
+    // PIDs are below 2^22, so the second byte is 64 to 127 and the address is never 127.0.0.1.
     IpAddr::V4(Ipv4Addr::new(
         127,
         64 | (pid >> 16) as u8 & 63,
@@ -20,7 +20,7 @@ pub fn loopback() -> IpAddr {
     ))
 }
 
-/// A free address that this process has not given out before.
+/// Returns a free address that this process has not returned before.
 pub fn free_address() -> SocketAddr {
     for _ in 0..100 {
         let listener = TcpListener::bind((loopback(), 0)).expect("bind a loopback port");

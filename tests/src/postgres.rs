@@ -1,5 +1,5 @@
-//! A real PostgreSQL, started by the test that needs it: on a port of its own, in a folder that goes with it. It runs as
-//! nobody if the test is root's, since it refuses root.
+//! Runs a real PostgreSQL server for one test, on its own port and in a temporary directory.
+//! PostgreSQL refuses to run as root, so a test that runs as root starts it as `nobody`.
 
 use std::fs::Permissions;
 use std::net::SocketAddr;
@@ -18,17 +18,17 @@ use crate::{ports, try_eventually};
 
 /// The superuser and its password.
 const ADMIN: (&str, &str) = ("postgres", "super");
-/// `nobody` and `nogroup` of Debian.
+/// Debian's ID for both `nobody` and `nogroup`.
 const NOBODY: u32 = 65_534;
 const BOUND: Duration = Duration::from_secs(30);
 
-/// A server. It ends with this.
+/// A PostgreSQL server, which is stopped on drop.
 pub struct Postgres {
-    /// Where it listens.
+    /// The listen address.
     pub address: SocketAddr,
     programs: PathBuf,
     logs: PathBuf,
-    /// Which statements its log shows.
+    /// The value of the `log_statement` setting.
     logged: &'static str,
     process: Option<Process>,
     folder: TempDir,
@@ -38,8 +38,8 @@ fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }
 
-/// Returns the directory of PostgreSQL's programs: `TENURE_TEST_POSTGRES_BIN` if it is set, or else the first
-/// directory with a server among that of `pg_config` and Debian's newest. Returns `None` if there is no server.
+/// Returns the directory of PostgreSQL's programs, or `None` if no server is installed. Tries
+/// `TENURE_TEST_POSTGRES_BIN`, then `pg_config`, then the newest Debian package.
 pub fn programs() -> Option<PathBuf> {
     if let Some(directory) = std::env::var_os("TENURE_TEST_POSTGRES_BIN") {
         return Some(directory.into());
@@ -56,12 +56,12 @@ pub fn programs() -> Option<PathBuf> {
 }
 
 impl Postgres {
-    /// Starts a new one, whose log shows every statement.
+    /// Starts a server that logs every statement.
     pub fn start(logs: &Path) -> Outcome<Self> {
         Self::start_logging(logs, "all")
     }
 
-    /// Starts a new one, whose log shows none.
+    /// Starts a server that logs no statements.
     pub fn start_quiet(logs: &Path) -> Outcome<Self> {
         Self::start_logging(logs, "none")
     }
@@ -132,7 +132,7 @@ impl Postgres {
         command
     }
 
-    /// Ends it; its data stays.
+    /// Stops the server and keeps its data.
     pub fn stop(&mut self) -> Outcome<()> {
         if let Some(mut process) = self.process.take() {
             process.interrupt();
@@ -141,7 +141,7 @@ impl Postgres {
         Ok(())
     }
 
-    /// Starts it again, and waits until it answers.
+    /// Starts the server and waits until it accepts queries.
     pub fn resume(&mut self) -> Outcome<()> {
         let mut command = self.command("postgres");
         command.arg("-D").arg(self.data());
@@ -189,13 +189,13 @@ impl Postgres {
         self.resume()
     }
 
-    /// Runs a statement as superuser, and gives what it says: rows are lines.
+    /// Runs a statement as the superuser and returns its output, one row per line.
     pub fn sql(&self, statement: &str) -> Outcome<String> {
         let said = checked(self.as_user(ADMIN.0, ADMIN.1, statement).output())?;
         Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned())
     }
 
-    /// A client that runs a statement as this user.
+    /// Returns a `psql` command that runs a statement as `user`.
     pub fn as_user(&self, user: &str, password: &str, statement: &str) -> Command {
         let mut client = self.command("psql");
         let port = self.address.port().to_string();
@@ -208,29 +208,29 @@ impl Postgres {
         client
     }
 
-    /// Whether this user can log in now.
+    /// Returns whether `user` can log in.
     pub fn admits(&self, user: &str, password: &str) -> bool {
         let asked = self.as_user(user, password, "SELECT 1").output();
         asked.is_ok_and(|output| output.status.success())
     }
 
-    /// The users that Tenure has made and that are there now.
+    /// Returns the existing users that Tenure created.
     pub fn users(&self) -> Outcome<Vec<String>> {
         let names = self.sql("SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%' ORDER BY 1")?;
         Ok(names.lines().map(str::to_owned).collect())
     }
 
-    /// Stops the process of the server that runs a statement with this text, or lets it go on.
+    /// Pauses (`stop`) or resumes the backend process with this PID.
     pub fn signal(&self, pid: &str, stop: bool) -> Outcome<()> {
         let pid = pid.parse().ok().and_then(Pid::from_raw);
         let signal = match stop {
             true => Signal::STOP,
             false => Signal::CONT,
         };
-        kill_process(pid.ok_or("no process")?, signal).map_err(text)
+        kill_process(pid.ok_or("invalid PID")?, signal).map_err(text)
     }
 
-    /// The log of the server, which shows every statement.
+    /// Returns the server's log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.logs.join("postgres.err")).unwrap_or_default()
     }
@@ -238,7 +238,8 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // Killed, it would leave its children for a moment, and they the folder.
+        // Stop cleanly. After SIGKILL, child processes would briefly outlive the server and leave
+        // the directory behind.
         let _ = self.stop();
     }
 }

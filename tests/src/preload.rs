@@ -1,4 +1,5 @@
-//! C libraries that tests preload into a node: built when needed, kept beside the test binaries.
+//! Builds the C libraries that tests preload into a node, and caches them next to the test
+//! binaries.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
-/// The library of `faults/<name>.c`, built with the system's C compiler when its source has
-/// changed.
+/// Returns the library for `faults/<name>.c`. Rebuilds it with `cc` if the source has changed.
 pub fn library(name: &str) -> PathBuf {
     static BUILT: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
@@ -20,7 +20,7 @@ pub fn library(name: &str) -> PathBuf {
 fn build(name: &str) -> PathBuf {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("faults/{name}.c"));
     let text = fs::read(&source).expect("the library's source");
-    // FNV-1a: the name tells which source it was built from.
+    // The file name includes an FNV-1a hash of the source.
     let hash = text.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     });
@@ -52,6 +52,6 @@ fn build(name: &str) -> PathBuf {
         "cc: {}",
         String::from_utf8_lossy(&output.stderr)
     );
-    fs::rename(&fresh, &place).expect("keep the library");
+    fs::rename(&fresh, &place).expect("move the library into place");
     place
 }

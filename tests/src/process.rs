@@ -1,5 +1,4 @@
-//! One child process: its output in files, signals by its pid, and a guard that ends it
-//! (and nothing else) when the test is over.
+//! A child process that logs to files, can be signalled, and is killed on drop.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,7 +11,7 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use crate::wait::try_eventually;
 
-/// A running (or ended) child.
+/// A child process, which may have exited.
 pub struct Process {
     name: String,
     child: Child,
@@ -41,28 +40,28 @@ impl Process {
         })
     }
 
-    /// Its pid.
+    /// Returns the process ID.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Its name in the logs.
+    /// Returns the name used for the log files.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The file of its standard output.
+    /// Returns the path of the standard output file.
     pub fn stdout(&self) -> &Path {
         &self.stdout
     }
 
-    /// The file of its standard error.
+    /// Returns the path of the standard error file.
     pub fn stderr(&self) -> &Path {
         &self.stderr
     }
 
     fn signal(&mut self, signal: Signal) {
-        // A child that was not waited for keeps its pid, so the signal can't hit another.
+        // A child keeps its PID until it is reaped, so the signal cannot reach another process.
         if self.exited().is_none()
             && let Some(pid) = Pid::from_raw(self.child.id() as i32)
         {
@@ -75,7 +74,7 @@ impl Process {
         self.signal(Signal::KILL);
     }
 
-    /// kill -9, and waits until it is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         self.send_kill();
         if self.ended.is_none() {
@@ -83,24 +82,24 @@ impl Process {
         }
     }
 
-    /// SIGSTOP: pauses it.
+    /// Pauses the process with SIGSTOP.
     pub fn pause(&mut self) {
         self.signal(Signal::STOP);
     }
 
-    /// SIGCONT: resumes it.
+    /// Resumes the process with SIGCONT.
     pub fn resume(&mut self) {
         self.signal(Signal::CONT);
     }
 
-    /// From now on no file of it can grow beyond `bytes`: with 0 its disk takes nothing any
-    /// more. It must ignore SIGXFSZ, or it dies of that.
+    /// Limits the size of files that the process can write. A limit of 0 simulates a full disk. The
+    /// process must ignore SIGXFSZ to survive this.
     pub fn limit_files(&mut self, bytes: u64) -> io::Result<()> {
         let limit = Rlimit {
             current: Some(bytes),
             maximum: Some(bytes),
         };
-        // As with signals: its pid is its own until it was waited for.
+        // The PID cannot be reused until the child is reaped.
         if self.exited().is_none() {
             let pid = Pid::from_raw(self.child.id() as i32);
             prlimit(pid, Resource::Fsize, limit)?;
@@ -108,22 +107,22 @@ impl Process {
         Ok(())
     }
 
-    /// SIGTERM: asks it to end.
+    /// Sends SIGTERM to request a shutdown.
     pub fn terminate(&mut self) {
         self.signal(Signal::TERM);
     }
 
-    /// SIGHUP: asks it to read its configuration again.
+    /// Sends SIGHUP to reload the configuration.
     pub fn hang_up(&mut self) {
         self.signal(Signal::HUP);
     }
 
-    /// SIGINT: Ctrl-C.
+    /// Sends SIGINT, as Ctrl-C does.
     pub fn interrupt(&mut self) {
         self.signal(Signal::INT);
     }
 
-    /// How it ended, if it has.
+    /// Returns the exit status if the process has exited.
     pub fn exited(&mut self) -> Option<ExitStatus> {
         if self.ended.is_none() {
             self.ended = self.child.try_wait().ok().flatten();
@@ -131,21 +130,21 @@ impl Process {
         self.ended
     }
 
-    /// Waits until it ends by itself.
+    /// Waits for the process to exit.
     pub fn wait_exit(&mut self, bound: Duration) -> Result<ExitStatus, String> {
         try_eventually(bound, || {
             self.exited()
-                .ok_or_else(|| format!("{} still runs", self.name))
+                .ok_or_else(|| format!("{} is still running", self.name))
         })
     }
 
-    /// Whether it ended by SIGKILL.
+    /// Returns whether the process was terminated by SIGKILL.
     pub fn was_killed(&mut self) -> bool {
         self.exited()
             .is_some_and(|status| status.signal() == Some(Signal::KILL.as_raw()))
     }
 
-    /// The last lines of what it wrote.
+    /// Returns the last lines of standard output and standard error.
     pub fn log_tail(&self, lines: usize) -> String {
         format!("{}{}", tail(&self.stdout, lines), tail(&self.stderr, lines))
     }
@@ -157,7 +156,8 @@ impl Drop for Process {
     }
 }
 
-/// The last `lines` lines of a file, headed by its name; empty if it says nothing.
+/// Returns the last `lines` lines of a file under a heading with its name, or an empty string if
+/// the file is empty.
 pub fn tail(path: &Path, lines: usize) -> String {
     let bytes = fs::read(path).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
@@ -169,7 +169,7 @@ pub fn tail(path: &Path, lines: usize) -> String {
     format!("--- {}\n{}\n", path.display(), all[from..].join("\n"))
 }
 
-/// Copies a folder and all in it. Other file kinds than files and folders are left out.
+/// Copies a directory recursively. Skips anything that is not a regular file or directory.
 pub fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     fs::set_permissions(to, fs::metadata(from)?.permissions())?;
@@ -186,7 +186,7 @@ pub fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The path of a program that a script in `.ci` installs.
+/// Runs an installation script in `.ci` and returns the path of the installed program.
 pub fn installed(script: &str, arguments: &[&str]) -> Result<PathBuf, String> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../.ci")

@@ -38,12 +38,12 @@ impl Random {
         &items[self.below(items.len() as u64) as usize]
     }
 
-    /// A generator of its own for a part of the run (a thread).
+    /// Derives an independent generator, for example for a thread.
     pub fn fork(&mut self) -> Self {
         Self(self.next_u64())
     }
 
-    /// Printable bytes that don't compress.
+    /// Returns `len` random printable characters.
     pub fn text(&mut self, len: usize) -> String {
         const ALPHABET: &[u8] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_";
         let mut text = String::with_capacity(len);

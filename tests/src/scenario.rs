@@ -1,4 +1,4 @@
-//! One scenario: its seed, its folder, and what is said when it fails.
+//! A test scenario: its seed, its temporary directory and its failure report.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::random::Random;
 /// process and schedules them by `.config/nextest.toml`.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// `TENURE_FAULT_SCALE`: how many times the rounds of a change's run (default 1).
+/// Returns `TENURE_FAULT_SCALE`, the multiplier for the number of rounds (default 1).
 pub fn scale() -> usize {
     std::env::var("TENURE_FAULT_SCALE")
         .ok()
@@ -34,7 +34,7 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Starts a scenario. `name` stands before all that it says, and in the name of its folder.
+    /// Starts a scenario. `name` prefixes its output and is part of its directory name.
     pub fn new(name: &str) -> Self {
         let turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let seed = std::env::var("TENURE_FAULT_SEED")
@@ -49,16 +49,16 @@ impl Scenario {
         let dir = tempfile::Builder::new()
             .prefix(&format!("tenure-{name}-"))
             .tempdir()
-            .expect("a temporary folder")
+            .expect("a temporary directory")
             .keep();
-        let dir = dir.canonicalize().expect("the folder's real path");
+        let dir = dir.canonicalize().expect("the directory's canonical path");
         let binary = std::env::current_exe()
             .ok()
             .and_then(|path| Some(path.file_stem()?.to_str()?.to_owned()))
             .and_then(|stem| Some(stem.rsplit_once('-')?.0.to_owned()))
             .unwrap_or_default();
         println!(
-            "{name}: seed {seed}, scale {}, folder {}",
+            "{name}: seed {seed}, scale {}, directory {}",
             scale(),
             dir.display()
         );
@@ -73,27 +73,28 @@ impl Scenario {
         }
     }
 
-    /// Its folder.
+    /// Returns the scenario's directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The folder of the logs of its processes.
+    /// Returns the directory for process logs.
     pub fn logs(&self) -> PathBuf {
         self.dir.join("logs")
     }
 
-    /// A generator from its seed.
+    /// Returns a random generator with the scenario's seed.
     pub fn random(&self) -> Random {
         Random::new(self.seed)
     }
 
-    /// Fails the test. The reason is said again behind the logs, where the end of a long output shows it.
+    /// Fails the test. The reason is repeated after the logs, so that it is visible at the end of a
+    /// long output.
     pub fn fail(mut self, reason: String) -> ! {
         panic!("{}", self.failure.insert(reason))
     }
 
-    /// Says something about the run, with the time since its start.
+    /// Prints a progress message with the elapsed time.
     pub fn say(&self, text: impl AsRef<str>) {
         println!(
             "{}: {:6.2}s {}",
@@ -114,7 +115,7 @@ impl Drop for Scenario {
         let mut logs: Vec<PathBuf> = fs::read_dir(self.logs())
             .map(|entries| entries.flatten().map(|entry| entry.path()).collect())
             .unwrap_or_default();
-        // The last runs say most.
+        // Print the most recent logs, which are the most relevant.
         logs.sort_by_key(|path| fs::metadata(path).and_then(|meta| meta.modified()).ok());
         for path in logs.iter().rev().take(4).rev() {
             eprint!("{}", tail(path, 25));
@@ -122,11 +123,11 @@ impl Drop for Scenario {
         if let Some(reason) = self.failure.as_ref().and_then(|text| text.lines().next()) {
             eprintln!("reason: {reason}");
         }
-        // The thread of a test bears its full name, unless all tests run on the main one.
+        // A test's thread is named after the test, unless all tests run on the main thread.
         let thread = std::thread::current();
         let test = thread.name().filter(|name| *name != "main");
         eprintln!(
-            "{} FAILED: seed {}; its folder is kept: {}\nreplay: TENURE_FAULT_SEED={} \
+            "{} FAILED: seed {}; files kept in {}\nreplay: TENURE_FAULT_SEED={} \
              TENURE_FAULT_SCALE={} cargo test -p tenure-tests --test {} {} -- --nocapture",
             self.name,
             self.seed,

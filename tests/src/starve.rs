@@ -1,4 +1,4 @@
-//! Too little CPU: processes that are stopped again and again, and processes under a quota.
+//! Simulates CPU starvation, by pausing processes repeatedly or by applying a cgroup quota.
 
 use std::fs;
 use std::path::PathBuf;
@@ -11,15 +11,15 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::random::Random;
 
-/// Stops each of some processes for a part of the time, each to a beat of its own.
+/// Repeatedly pauses a set of processes, each on an independent schedule.
 pub struct Stutter {
     over: Arc<AtomicBool>,
     beats: Vec<JoinHandle<()>>,
 }
 
 impl Stutter {
-    /// From now on each of these processes is stopped for `stopped` of every `every`, a little more or
-    /// less. They must live until this is dropped, which lets them run again.
+    /// Pauses each process for `stopped` in every period of roughly `every`. The processes must
+    /// outlive the returned value, which resumes them on drop.
     pub fn start(pids: &[u32], stopped: Duration, every: Duration, seed: u64) -> Self {
         let over = Arc::new(AtomicBool::new(false));
         let beat = |(number, pid): (usize, &u32)| {
@@ -31,7 +31,7 @@ impl Stutter {
                     let _ = kill_process(pid, Signal::STOP);
                     sleep(stopped);
                     let _ = kill_process(pid, Signal::CONT);
-                    // No two of them stay in step.
+                    // Jitter keeps the processes from pausing in lockstep.
                     let run = (every - stopped).as_millis() as u64;
                     sleep(Duration::from_millis(run * 3 / 4 + random.below(run / 2)));
                 }
@@ -51,21 +51,21 @@ impl Drop for Stutter {
     }
 }
 
-/// A folder of control groups in which this user may make one with a quota of CPU time.
+/// A cgroup directory in which the current user can create groups with a CPU quota.
 #[derive(Clone, Debug)]
 pub struct CpuQuotas {
     parent: PathBuf,
-    /// The second version of control groups.
+    /// Whether this is cgroup v2.
     is_unified: bool,
 }
 
-/// The quota counts over so long.
+/// The period over which the quota applies.
 const PERIOD_US: u32 = 100_000;
-/// Names of our groups begin so; the id of their process follows.
+/// The prefix of test cgroup names. The PID follows it.
 const PREFIX: &str = "tenure-test-";
 
 impl CpuQuotas {
-    /// Where quotas can be set, if anywhere.
+    /// Returns `None` if this machine does not allow setting quotas.
     pub fn find() -> Option<Self> {
         let places = [("/sys/fs/cgroup", true), ("/sys/fs/cgroup/cpu", false)];
         places.into_iter().find_map(|(parent, is_unified)| {
@@ -90,8 +90,8 @@ impl CpuQuotas {
         }
     }
 
-    /// What starts a program with so many thousandths of a core: it makes a group of its own, enters
-    /// it, and becomes the program.
+    /// Returns a command prefix that limits a program to `millicores`. It creates a cgroup, joins
+    /// it, and then executes the program.
     pub fn launcher(&self, millicores: u32) -> Vec<String> {
         let quota = PERIOD_US / 1_000 * millicores;
         let value = match self.is_unified {
@@ -106,12 +106,12 @@ impl CpuQuotas {
         ["sh", "-c", &script, "sh"].map(str::to_owned).to_vec()
     }
 
-    /// Takes away the groups of processes that have ended, also those of tests that broke off.
+    /// Removes the cgroups of exited processes, including those left by interrupted tests.
     pub fn clean(&self) {
         let groups = fs::read_dir(&self.parent).into_iter().flatten().flatten();
         for group in groups {
             if group.file_name().to_string_lossy().starts_with(PREFIX) {
-                // The system keeps those in which something runs.
+                // The kernel refuses to remove a group that still has processes.
                 let _ = fs::remove_dir(group.path());
             }
         }

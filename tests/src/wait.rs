@@ -1,4 +1,4 @@
-//! Waiting for a condition, with a bound. No scenario sleeps and hopes.
+//! Polls for a condition with a timeout, so that tests need no fixed sleeps.
 
 use std::fmt::Display;
 use std::thread;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 const POLL: Duration = Duration::from_millis(15);
 
-/// Polls until `probe` gives a value. After `bound`, returns the last reason it gave.
+/// Polls until `probe` succeeds. After `timeout`, returns its last error.
 pub fn try_eventually<T, E>(
     bound: Duration,
     mut probe: impl FnMut() -> Result<T, E>,
@@ -21,7 +21,7 @@ pub fn try_eventually<T, E>(
     }
 }
 
-/// Polls until `probe` gives a value; panics with the last reason after `bound`.
+/// Polls until `probe` succeeds. After `timeout`, panics with its last error.
 pub fn eventually<T, E: Display>(
     what: &str,
     bound: Duration,
@@ -29,6 +29,6 @@ pub fn eventually<T, E: Display>(
 ) -> T {
     match try_eventually(bound, probe) {
         Ok(value) => value,
-        Err(reason) => panic!("not within {bound:?}: {what}: {reason}"),
+        Err(reason) => panic!("timed out after {bound:?} waiting for: {what}: {reason}"),
     }
 }

@@ -12,7 +12,7 @@ use crate::http_client::Http;
 use crate::kubernetes::{Api, token_of};
 use crate::{ensure, run, text, three};
 
-/// A role, and files with its id and a secret id.
+/// Creates an AppRole role, and writes its role ID and a secret ID to files.
 pub(super) async fn with_role(
     cluster: &ServerCluster,
     folder: &std::path::Path,
@@ -82,15 +82,15 @@ fn an_agent_stays_logged_in_whatever_happens() {
         }
         ensure(folder.join("pidfile").exists(), || "no pid file".to_owned())?;
 
-        // It lives through the death of the active node, on renewals alone.
+        // The token survives a failover through renewals, without a new login.
         let active = cluster.wait_active().await?;
         cluster.node_mut(active)?.kill();
         agent.has_said("renewed auth token", 4).await?;
         let now = std::fs::read_to_string(&sink).map_err(text)?;
-        ensure(now == token, || "a failover has cost the token".to_owned())?;
+        ensure(now == token, || "the token was replaced after a failover".to_owned())?;
         cluster.restart(active).await?;
 
-        // Whoever ends the token, there is another one.
+        // If the token is revoked, the agent logs in again.
         let root = cluster.client()?;
         root.revoke_token(&Secret::new(token.as_str()))
             .await
@@ -101,7 +101,7 @@ fn an_agent_stays_logged_in_whatever_happens() {
         ensure(found.path == "auth/approle/login", || format!("{found:?}"))?;
         agent.stop()?;
         ensure(!folder.join("pidfile").exists(), || {
-            "the pid file stays".to_owned()
+            "the pid file was not removed".to_owned()
         })
     });
 }
@@ -127,7 +127,7 @@ fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
         }"#;
         let agent = Agent::start(scenario, &cluster, "agent", config)?;
         agent.has_said("error authenticating", 1).await?;
-        // The nodes count the lookups: the agent's log leaves out what comes too often.
+        // Count lookups in the nodes' logs, because the agent's log suppresses repeats.
         let mut lookups = 0;
         for node in &mut cluster.nodes {
             let log = std::fs::read_to_string(node.process()?.stderr()).map_err(text)?;
@@ -139,13 +139,13 @@ fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
         })?;
         let second = give("1h").await?;
         ensure(content_but(&sink, &first).await? == second, || {
-            "the sink has another token".into()
+            "the sink has an unexpected token".into()
         })?;
         agent.stop()
     });
 }
 
-/// Starts an agent that logs in, writes its token and ends, and gives at which path the token was made.
+/// Runs an agent that logs in, writes its token and exits. Returns the token's source path.
 async fn made_at(
     scenario: &Scenario,
     cluster: &ServerCluster,
@@ -231,13 +231,13 @@ fn an_agent_logs_in_by_each_method() {
             ),
         ] {
             let found = made_at(scenario, &cluster, name, method).await?;
-            ensure(found == path, || format!("{name}: made at {found}"))?;
+            ensure(found == path, || format!("{name}: the token was created at {found}"))?;
         }
         ensure(!folder.join("password").exists(), || {
             "the password is still there".to_owned()
         })?;
 
-        // Who can't log in ends with an error, if that is asked for.
+        // With `exit_on_err`, a failed login makes the agent exit with an error.
         std::fs::write(folder.join("password"), "guessed").map_err(text)?;
         let config = r#"auto_auth { method "userpass" { exit_on_err = true config = { username = "ann" password_file_path = "password" } } }"#;
         let mut agent = Agent::start(scenario, &cluster, "refused", config)?;
@@ -311,7 +311,7 @@ auto_auth {
             command.env("AWS_SHARED_CREDENTIALS_FILE", &keys);
         })?;
         let first = content_but(&sink, "").await?;
-        // Other keys bring another login, long before the token ends.
+        // New credentials trigger a new login long before the token expires.
         give(&moto.assume_role()?)?;
         let second = content_but(&sink, &first).await?;
         let found = cluster.client()?.lookup_token(&Secret::new(second)).await;
@@ -347,7 +347,7 @@ fn a_wrapped_secret_id_is_enough_for_a_restart() {
         };
         std::fs::write(folder.join("secret-id"), &wrapping).map_err(text)?;
 
-        // One that was made elsewhere isn't opened.
+        // A wrapping token from an unexpected path is not unwrapped.
         let agent = Agent::start(
             scenario,
             &cluster,
@@ -364,7 +364,7 @@ fn a_wrapped_secret_id_is_enough_for_a_restart() {
         agent.has_said("the token of before still lives", 1).await?;
         agent.has_said("renewed auth token", 1).await?;
         let now = std::fs::read_to_string(folder.join("token")).map_err(text)?;
-        ensure(now == token, || "there is another token".to_owned())?;
+        ensure(now == token, || "the token was replaced".to_owned())?;
         agent.stop()
     });
 }

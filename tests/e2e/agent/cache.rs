@@ -1,4 +1,4 @@
-//! What services get through an agent: answers that are kept as long as they are good.
+//! The agent's caching proxy, which caches responses while their lease or token is valid.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ listener "tcp" {
 }
 "#;
 
-/// An agent that has logged in.
+/// A cluster and an agent that has logged in to it.
 pub(super) struct Bench {
     pub cluster: ServerCluster,
     pub agent: Agent,
@@ -56,7 +56,7 @@ impl Bench {
     }
 }
 
-/// Fails unless an answer came from there, and gives its JSON.
+/// Checks that the `X-Cache` header is `cache` (hit or miss), and returns the JSON body.
 pub(super) fn from(cache: &str, answer: Answer) -> Outcome<Value> {
     let answer = answer.must_be(200)?;
     let wanted = format!("x-cache: {}", cache.to_lowercase());
@@ -84,7 +84,7 @@ fn what_is_on_a_lease_is_asked_for_once() {
         let other = from("miss", http.ask("POST", grant, r#"{"ttl":"49s"}"#).await?)?;
         ensure(first["lease_id"] != other["lease_id"], || other.to_string())?;
 
-        // Equal requests at once are one.
+        // Identical concurrent requests are coalesced.
         let asked = (0..20).map(|_| async {
             let mut http = bench.http("").await?;
             http.ask("POST", "sys/leases/grant/many", "{}")
@@ -98,13 +98,14 @@ fn what_is_on_a_lease_is_asked_for_once() {
         let made = client.count_leases("many").await.map_err(text)?;
         ensure(made == 1, || format!("{made} leases"))?;
 
-        // Who brings a token that isn't from here, shares nothing.
+        // Requests with a token that the agent does not manage are not cached.
         http.with(&root);
         for _ in 0..2 {
             from("miss", http.ask("POST", grant, wish).await?)?;
         }
 
-        // What is revoked through the agent, it forgets; with a token what that made.
+        // Revoking through the agent evicts the entry. Revoking a token also evicts the entries
+        // that it created.
         let body = json!({"lease_id": first["lease_id"]}).to_string();
         let revoked = http.ask("PUT", "sys/leases/revoke", &body).await?;
         ensure(revoked.status < 300, || format!("{revoked:?}"))?;
@@ -125,11 +126,11 @@ fn what_is_on_a_lease_is_asked_for_once() {
         let gone = http.with(&child).ask("POST", grant, wish).await?;
         gone.must_be(403)?;
 
-        // Whoever ends it, and wherever.
+        // A revocation that bypasses the agent also evicts the entry.
         let ended = second["lease_id"].as_str().unwrap_or_default();
         client.revoke_lease(ended).await.map_err(text)?;
         http.with("");
-        until("the agent hears of it", SOON, async || {
+        until("the agent evicts the lease", SOON, async || {
             let mut http = bench.http("").await?;
             let now = http.ask("POST", grant, wish).await?.must_be(200)?.json();
             ensure(now["lease_id"] != second["lease_id"], || now.to_string())
@@ -137,7 +138,7 @@ fn what_is_on_a_lease_is_asked_for_once() {
         .await?;
         let second = from("hit", http.ask("POST", grant, wish).await?)?;
 
-        // By hand.
+        // Clear the entry explicitly.
         let clear = json!({"type": "lease", "value": second["lease_id"]}).to_string();
         let cleared = http
             .with("")
@@ -188,7 +189,7 @@ fn programs_call_the_cluster_through_the_agent() {
         let header = "x-vault-request: true\r\n";
         http.send("GET", health, header, "").await?.must_be(200)?;
 
-        // Over gRPC, with the token of the agent, which isn't shown.
+        // gRPC calls use the agent's token, which is never revealed.
         let client = Client::builder()
             .address(format!("http://{}", bench.guarded))
             .build()
@@ -207,7 +208,7 @@ fn programs_call_the_cluster_through_the_agent() {
         ensure(one.lease_id == same.lease_id, || {
             format!("{one:?} {same:?}")
         })?;
-        // Nor over HTTP, however it is asked for.
+        // No form of HTTP lookup reveals it either.
         let mut root = Http::to(&bench.cluster, 0, bench.cluster.root().expose()).await?;
         let policy = r#"path "auth/token/lookup" { capabilities = ["update"] }
             path "sys/leases/grant/*" { capabilities = ["update"] }"#;
@@ -226,13 +227,13 @@ fn programs_call_the_cluster_through_the_agent() {
             let answer = http.send(verb, &path, headers, "").await?.must_be(200)?;
             ensure(
                 answer.body.contains("auth/approle/login") && !answer.body.contains(&bench.token),
-                || format!("{verb} {path} {headers}: the agent has told its token"),
+                || format!("{verb} {path} {headers}: the agent revealed its token"),
             )?;
         }
         let refused = client.read("secret/none", b"").await;
-        ensure(refused.is_err(), || "read without a right".into())?;
+        ensure(refused.is_err(), || "an unauthorized read succeeded".into())?;
 
-        // Streams go through as they come.
+        // Streams are relayed.
         let root = Secret::new(bench.cluster.root().expose());
         let of_root = client.with_token(root).map_err(text)?;
         let mut snapshot = of_root.save_snapshot().await.map_err(text)?;
@@ -242,7 +243,7 @@ fn programs_call_the_cluster_through_the_agent() {
         }
         ensure(bytes > 1_000, || format!("{bytes} bytes"))?;
 
-        // The active node dies: what makes something is made once, and answered.
+        // During a failover, a write succeeds and is applied exactly once.
         let active = bench.cluster.wait_active().await?;
         bench.cluster.node_mut(active)?.kill();
         let mut http = bench.http("").await?;

@@ -1,5 +1,5 @@
-//! The webhook as a process, and the agents of the pods that it makes: with exactly the arguments, variables and
-//! configuration that it has written into them.
+//! Runs the injector webhook as a process, then runs the injected agents with exactly the
+//! arguments, environment and configuration that it generated.
 
 use std::path::Path;
 use std::process::Command;
@@ -20,13 +20,14 @@ use crate::kubernetes::{Api, token_of};
 use crate::partition::say_skipped;
 use crate::{ensure, run, text};
 
-/// A pod as an API server shows it.
+/// An AdmissionReview for a pod, as the API server sends it.
 const REVIEW: &str = include_str!("../../../agent/src/inject/tests/review.json");
-/// Puts folders of the test where a pod has its volumes, for this process alone.
+/// A script that mounts test directories at the pod's volume paths, in the process's own mount
+/// namespace.
 const AS_POD: &str =
     "mount --bind {dir}/home /home && mount --bind {dir}/run /var/run && exec \"$0\" \"$@\"";
 
-/// The command line of a container, run in this place of the pod's.
+/// Builds a container's command, to run with `directory` as the pod's file system.
 fn command(folder: &Path, container: &Value, words: &Value) -> Outcome<Command> {
     let mut command = tenure_tests::command("unshare");
     let script = AS_POD.replace("{dir}", &folder.display().to_string());
@@ -50,7 +51,7 @@ fn container<'p>(pod: &'p Value, kind: &str, name: &str) -> Outcome<&'p Value> {
     found.ok_or_else(|| format!("no {name}"))
 }
 
-/// Asks the webhook, and gives the pod that the API server makes of its answer.
+/// Sends the review to the webhook, and returns the pod with its patch applied.
 async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value> {
     let address = ports::free_address();
     let (certificate, key) = cluster.authority.server(scenario.dir(), address.ip())?;
@@ -103,16 +104,16 @@ async fn injected(scenario: &Scenario, cluster: &ServerCluster) -> Outcome<Value
     answer.must_be(413)?;
     webhook.terminate();
     let end = webhook.wait_exit(SOON)?;
-    ensure(end.success(), || format!("the webhook ended with {end}"))?;
+    ensure(end.success(), || format!("the webhook exited with {end}"))?;
     Ok(pod)
 }
 
-/// semantics: "the webhook of Kubernetes".
+/// See "the webhook of Kubernetes" in docs/semantics.md.
 #[test]
 fn pods_find_their_secrets_as_files() {
     let name = "agent::inject::pods_find_their_secrets";
     if !may_make_networks() {
-        return say_skipped(name, "mounts of a process's own need root");
+        return say_skipped(name, "private mount namespaces need root");
     }
     run(name, async |scenario| {
         let cluster = crate::one(scenario).await?;
@@ -164,7 +165,7 @@ fn pods_find_their_secrets_as_files() {
         let written = std::fs::read_to_string(&file).map_err(text)?;
         ensure(written == "password: s3cr3t\n", || written.clone())?;
 
-        // The sidecar logs in anew, and its token ends with the pod.
+        // The sidecar logs in again, and its token is revoked when the pod stops.
         let of_init = std::fs::read_to_string(&token).map_err(text)?;
         std::fs::remove_file(&file).map_err(text)?;
         let second = container(&pod, "containers", "vault-agent")?;
@@ -180,7 +181,7 @@ fn pods_find_their_secrets_as_files() {
         let done = command(&folder, second, &hook)?.output().map_err(text)?;
         ensure(done.status.success(), || format!("{done:?}"))?;
         ensure(root.lookup_token(&token).await.is_err(), || {
-            "the token lives".into()
+            "the token is still valid".into()
         })?;
         agent.terminate();
         let end = agent.wait_exit(SOON)?;

@@ -1,4 +1,4 @@
-//! `tenure agent` as a process beside a cluster.
+//! Tests of `tenure agent` as a separate process next to a cluster.
 
 mod auth;
 mod cache;
@@ -17,13 +17,13 @@ use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, tenure_binary, 
 
 use crate::{ensure, text};
 
-/// An agent that runs.
+/// A running agent.
 pub struct Agent {
     process: Process,
 }
 
 impl Agent {
-    /// Starts one of this name with this configuration, to which the stanza `vault` of the cluster is added.
+    /// Starts an agent with `config`, plus a `vault` stanza for the cluster.
     pub fn start(
         scenario: &Scenario,
         cluster: &ServerCluster,
@@ -33,7 +33,7 @@ impl Agent {
         Self::start_with(scenario, cluster, name, config, |_| {})
     }
 
-    /// The same with flags or variables of its own.
+    /// Like [`Self::start`], but `customize` can add flags and environment variables.
     pub fn start_with(
         scenario: &Scenario,
         cluster: &ServerCluster,
@@ -55,41 +55,41 @@ impl Agent {
         Ok(Self { process })
     }
 
-    /// The process.
+    /// Returns the agent's process.
     pub fn process(&mut self) -> &mut Process {
         &mut self.process
     }
 
-    /// All that it has logged so far.
+    /// Returns the agent's log so far.
     pub fn log(&self) -> Outcome<String> {
         std::fs::read_to_string(self.process.stderr()).map_err(text)
     }
 
-    /// Waits until it has logged this text so often.
+    /// Waits until the log contains `message` at least `times` times.
     pub async fn has_said(&self, said: &str, times: usize) -> Outcome<()> {
-        until(&format!("the agent says {said:?}"), SOON, async || {
+        until(&format!("the agent logs {said:?}"), SOON, async || {
             let log = self.log()?;
             ensure(log.matches(said).count() >= times, || log)
         })
         .await
     }
 
-    /// Waits until it ends by itself.
+    /// Waits for the agent to exit.
     pub fn wait_exit(&mut self) -> Outcome<ExitStatus> {
         self.process.wait_exit(SOON)
     }
 
-    /// Tells it to stop, and expects that it does so in order.
+    /// Sends SIGTERM and checks that the agent exits cleanly.
     pub fn stop(mut self) -> Outcome<()> {
         self.process.terminate();
         let end = self.process.wait_exit(SOON)?;
         ensure(end.success(), || {
-            format!("the agent ended with {end}\n{}", self.process.log_tail(20))
+            format!("the agent exited with {end}\n{}", self.process.log_tail(20))
         })
     }
 }
 
-/// The stanza that tells an agent where a cluster is. Its authority is written into the folder.
+/// Returns the `vault` stanza for a cluster, and writes its CA certificate to `directory`.
 pub fn cluster_stanza(cluster: &ServerCluster, folder: &Path) -> Outcome<String> {
     let authority = folder.join("agent-ca.pem");
     std::fs::write(&authority, cluster.authority.pem()).map_err(text)?;
@@ -100,7 +100,7 @@ pub fn cluster_stanza(cluster: &ServerCluster, folder: &Path) -> Outcome<String>
     ))
 }
 
-/// Waits until a file holds something else than this, and gives what.
+/// Waits until a file is non-empty and differs from `old`, and returns its contents.
 pub async fn content_but(path: &Path, old: &str) -> Outcome<String> {
     until(
         &format!("{} is written", path.display()),

@@ -1,4 +1,4 @@
-//! Follows docs/agent.md: each block in a shell, as a person would, with a server and a database of the test.
+//! Runs each shell block of docs/agent.md against a test server and database.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,13 +12,13 @@ use crate::partition::say_skipped;
 use crate::{ensure, run, text};
 
 const PAGE: &str = include_str!("../../../docs/agent.md");
-/// What goes on until it is stopped: a person has terminals for them.
+/// Long-running commands, which a reader would start in their own terminals.
 const GO_ON: [&str; 2] = ["tenure server ", "tenure agent "];
 
-/// A shell in the folder, with the program in its path.
+/// Returns a shell command that runs in `directory`, with `tenure` on its `PATH`.
 fn shell(folder: &Path, script: &str) -> Outcome<Command> {
     let program = tenure_binary()?;
-    let programs = program.parent().ok_or("the program is in no folder")?;
+    let programs = program.parent().ok_or("the binary has no parent directory")?;
     let mut command = tenure_tests::command("bash");
     command.args(["-euc", script]).current_dir(folder);
     let path = format!("{}:/usr/bin:/bin", programs.display());
@@ -77,12 +77,12 @@ async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
         let done = shell(folder, script)?.output().map_err(text)?;
         ensure(done.status.success(), || format!("{script}\n{done:?}"))?;
     }
-    // The last block has ended the user.
+    // The last block revokes the database user.
     let new = content_but(&file, &old).await?;
     ensure(admits(postgres, &new)?, || {
         "the new user can't log in".into()
     })?;
-    until("the old user is refused", SOON, async || {
+    until("the old user is rejected", SOON, async || {
         ensure(!admits(postgres, &old)?, || "it can log in".into())
     })
     .await?;

@@ -1,4 +1,4 @@
-//! No lease that a service has from the agent is lost.
+//! The agent keeps every cached lease renewed.
 
 use std::time::{Duration, Instant};
 
@@ -10,10 +10,11 @@ use tenure_tests::server_cluster::{Outcome, until};
 use super::cache::{Bench, from};
 use crate::{ensure, run, text};
 
-/// Services that ask side by side.
+/// Number of concurrent services.
 const SERVICES: usize = 20;
 
-/// Asks for so many leases of this life, which have to be hits or misses, and gives their ids.
+/// Requests `count` leases with this TTL and returns their IDs. Each response must be a cache hit
+/// or miss, as `cache` specifies.
 async fn leases(bench: &Bench, count: usize, ttl: Duration, cache: &str) -> Outcome<Vec<String>> {
     let wish = &format!(r#"{{"ttl":{}}}"#, ttl.as_secs());
     let services = (0..SERVICES.min(count)).map(|first| async move {
@@ -27,9 +28,9 @@ async fn leases(bench: &Bench, count: usize, ttl: Duration, cache: &str) -> Outc
     Ok(try_join_all(services).await?.concat())
 }
 
-/// Lets more than one life pass, and fails unless the cluster has so many leases then.
+/// Waits for longer than `ttl`, then checks that the cluster still has `count` leases.
 async fn outlive(bench: &Bench, count: usize, ttl: Duration) -> Outcome<()> {
-    // Time itself is the condition.
+    // A fixed sleep is needed, because the test is about time passing.
     tokio::time::sleep(ttl * 3 / 2).await;
     let living = bench
         .cluster
@@ -38,11 +39,11 @@ async fn outlive(bench: &Bench, count: usize, ttl: Duration) -> Outcome<()> {
         .await
         .map_err(text)?;
     ensure(living == count as u64, || {
-        format!("{living} of {count} live")
+        format!("{living} of {count} leases are valid")
     })
 }
 
-/// `make agent-full` runs it with 10,000.
+/// `make agent-full` runs this with 10,000 leases.
 #[test]
 fn leases_live_through_the_death_of_the_active_node() {
     run("agent::renewal::leases_live_through", async |scenario| {
@@ -54,11 +55,11 @@ fn leases_live_through_the_death_of_the_active_node() {
         let began = Instant::now();
         let before = leases(&bench, count, ttl, "miss").await?;
         scenario.say(format!(
-            "{count} leases are there after {:?}",
+            "granted {count} leases in {:?}",
             began.elapsed()
         ));
         // Each lease is renewed once at the start. The active node is killed when the second round begins.
-        until("renewals are under way", ttl, async || {
+        until("the second round of renewals has started", ttl, async || {
             ensure(
                 bench.agent.log()?.matches("secret renewed").count() > count,
                 || "not yet".into(),
@@ -73,19 +74,19 @@ fn leases_live_through_the_death_of_the_active_node() {
             "all {count} have outlived the active node and their TTL"
         ));
         ensure(before == after, || {
-            "the agent hands out other leases".into()
+            "the agent returned different leases".into()
         })
     });
 }
 
-/// Opens watches until a node has no room for another stream of this token.
+/// Opens watches until the node's stream limit for this token is reached.
 async fn take_all_streams(client: Client) -> Outcome<Vec<Watch>> {
     let accessor = client.lookup_self().await.map_err(text)?.accessor;
     let request = WatchRequest {
         accessor,
         ..WatchRequest::default()
     };
-    // A watch that is refused is tried until its deadline.
+    // A rejected watch is retried until its deadline, so keep that short.
     let client = client.with_deadline(Duration::from_secs(1));
     let mut watches = Vec::new();
     loop {
@@ -109,8 +110,8 @@ fn leases_live_on_where_no_stream_can_be_opened() {
             .ask("POST", "auth/token/create", r#"{"ttl":12}"#)
             .await?;
         let child = Secret::new(child.text("/auth/client_token")?);
-        // The agent opens its watch anew for further tokens, which must not set a place free later on. It has done so
-        // once it hears of the end of a younger one.
+        // The agent reopens its watch when it caches a new token, which would free a stream slot
+        // later. Once it reports the revocation of a newer token, the reopening is done.
         let younger = http
             .ask("POST", "auth/token/create", r#"{"ttl":"1h"}"#)
             .await?;
@@ -122,7 +123,7 @@ fn leases_live_on_where_no_stream_can_be_opened() {
             .await
             .map_err(text)?;
         bench.agent.has_said("ended in the cluster", 1).await?;
-        // At all nodes at once, so that they are full before the first renewal is due.
+        // Fill all nodes concurrently, before the first renewal is due.
         let nodes = bench.cluster.nodes.iter();
         let _watches =
             try_join_all(nodes.map(|node| take_all_streams(node.client_of(&token)))).await?;
@@ -147,7 +148,7 @@ fn no_service_loses_anything_by_sharing_an_agent() {
             .await?
             .must_be(200)?;
 
-        // Without sudo a prefix ends the caller's own leases alone.
+        // Without `sudo`, revoking a prefix affects only the caller's own leases.
         let ttl = Duration::from_secs(8);
         leases(&bench, 3, ttl, "miss").await?;
         http.ask("POST", "sys/leases/revoke-prefix/app", "")
@@ -162,10 +163,10 @@ fn no_service_loses_anything_by_sharing_an_agent() {
             .map_err(text)?
             .num_uses;
         ensure(left == Some(3), || {
-            format!("two calls have left {left:?} of 5 uses")
+            format!("{left:?} of 5 uses remain after two calls")
         })?;
 
-        // They are let go of when they really end.
+        // The entries are evicted once the leases are really revoked.
         root.revoke_prefix("app").await.map_err(text)?;
         bench.agent.has_said("evicting index from cache", 3).await
     });

@@ -1,4 +1,4 @@
-//! Files and programs that get secrets from a real cluster.
+//! Templates that render secrets from a real cluster to files and to a child process's environment.
 
 use serde_json::json;
 use tenure_tests::Scenario;
@@ -16,7 +16,7 @@ path "auth/token/create" { capabilities = ["update"] }
 path "sys/leases/revoke" { capabilities = ["update"] }
 "#;
 
-/// A cluster with a secret, and an agent's role that may read it.
+/// Starts a cluster with a secret, and a role that lets the agent read it.
 async fn with_secret(scenario: &Scenario) -> Outcome<(ServerCluster, Http)> {
     let cluster = crate::one(scenario).await?;
     let role = json!({"token_ttl": "1h", "token_policies": "default,templates"});
@@ -74,7 +74,7 @@ fn files_follow_their_secrets() {
         })
         .await?;
 
-        // A lease that ends makes a new file at once, not after an hour.
+        // Revoking a lease re-renders its file immediately, not after its one-hour TTL.
         let lease = content_but(&leased, "").await?;
         let mut service = Http::at_file(&folder.join("agent.sock"), "").await?;
         let body = json!({ "lease_id": lease }).to_string();
@@ -97,7 +97,7 @@ exec {
 }
 "#;
 
-/// Also what the program's end means to the agent.
+/// Also checks that the agent exits with the child's exit code.
 #[test]
 fn a_program_gets_secrets_and_signals() {
     run("agent::template::a_program", async |scenario| {
@@ -116,7 +116,7 @@ fn a_program_gets_secrets_and_signals() {
         agent.process().terminate();
         let end = agent.wait_exit()?;
         ensure(end.code() == Some(5), || {
-            format!("the agent ended with {end}")
+            format!("the agent exited with {end}")
         })
     });
 }
@@ -132,7 +132,7 @@ fn an_init_container_ends_once_all_is_written() {
         };
         let mut agent = Agent::start_with(scenario, &cluster, "agent", &config, path)?;
         let end = agent.wait_exit()?;
-        ensure(end.success(), || format!("the agent ended with {end}"))?;
+        ensure(end.success(), || format!("the agent exited with {end}"))?;
         for file in ["token", "out/static", "out/leased", "seen"] {
             let path = scenario.dir().join(file);
             ensure(path.exists(), || format!("{file} isn't there"))?;

@@ -1,5 +1,6 @@
-//! Follows the tutorial "Vault Agent Caching" from its scripts to its clean-up, against three nodes and moto. Its lines are
-//! typed into a shell in which `vault` is our command line (gRPC), or OpenBao's (HTTP). The agent is always ours.
+//! Runs the "Vault Agent Caching" tutorial from setup to cleanup, against three nodes and moto. In
+//! its shell, `vault` is either Tenure's CLI (gRPC) or OpenBao's (HTTP). The agent is always
+//! Tenure's.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
@@ -54,11 +55,11 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
     scenario.say("step 3: the agent runs");
     let (key, lease) = client.request_a_key(&moto).await?;
     let token = client.request_tokens().await?;
-    scenario.say("step 4: keys and tokens are kept");
+    scenario.say("step 4: credentials and tokens are cached");
     client.evict(&lease, &token).await?;
     cluster.node(standby)?.refuses(&Secret::new(token)).await?;
     ensure(moto.lets_read(&key)?, || {
-        "to clear the cache has revoked a key".into()
+        "clearing the cache revoked a key".into()
     })?;
     scenario.say("step 5: they are evicted");
 
@@ -70,12 +71,12 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
     })
     .await?;
     ensure(!moto.lets_read(&key)?, || "the key still works".into())?;
-    // The agent wasn't told of that, and knows it all the same.
+    // The revocation bypassed the agent, which still evicts the entry.
     client.logs(&["evicting index from cache"]).await?;
     ensure(row(&client.type_in(READ)?, "lease_id")? != kept, || {
-        "a revoked key is handed out".into()
+        "a revoked key was returned".into()
     })?;
-    scenario.say("step 6: all is revoked");
+    scenario.say("step 6: everything is revoked");
 
     let log = client.agent.log()?;
     for secret in [&key.secret, "pAssw0rd", "hvs."] {
@@ -85,7 +86,7 @@ async fn follow(scenario: &Scenario, program: &Path) -> Outcome<()> {
     requires_the_header(scenario, client.terminal).await
 }
 
-/// Step 2.
+/// Runs step 2 of the tutorial.
 fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Outcome<()> {
     server.export_key(&moto.admin);
     server.export("AWS_ENDPOINT_URL", &moto.url());
@@ -109,7 +110,7 @@ fn configure(server: &mut Terminal, cluster: &ServerCluster, moto: &Moto) -> Out
     ensure(printed.lines().eq(wanted), || printed.clone())
 }
 
-/// The section on forged requests.
+/// Runs the tutorial's section on request forgery protection.
 async fn requires_the_header(scenario: &Scenario, terminal: Terminal) -> Outcome<()> {
     let config = CONFIG.replace("tls_disable", "require_request_header");
     let mut client = Client::start(scenario, terminal, "guarded", &config).await?;
@@ -120,7 +121,7 @@ async fn requires_the_header(scenario: &Scenario, terminal: Terminal) -> Outcome
     let line = r#"curl --header "X-Vault-Request: true" $VAULT_AGENT_ADDR/v1/aws/creds/readonly"#;
     let answer = client.type_in(line)?;
     ensure(answer.contains("access_key"), || answer)?;
-    // Command lines send it by themselves.
+    // The CLIs send the header automatically.
     client.type_in(READ)?;
     client.agent.stop()
 }
@@ -159,7 +160,7 @@ impl Terminal {
         command
     }
 
-    /// Runs a line that must succeed, and gives what it prints.
+    /// Runs a shell command that must succeed, and returns its output.
     fn type_in(&self, line: &str) -> Outcome<String> {
         let done = run_with_input(self.command("bash").args(["-ec", line]), "")?;
         ensure(done.status.success(), || format!("$ {line}\n{done:?}"))?;
@@ -167,16 +168,16 @@ impl Terminal {
     }
 }
 
-/// The machine on which the agent runs.
+/// The machine that runs the agent.
 struct Client {
     terminal: Terminal,
     agent: Agent,
-    /// Bytes that the agent had logged before the last line was typed.
+    /// The length of the agent's log before the last command.
     logged: usize,
 }
 
 impl Client {
-    /// Step 3.
+    /// Runs step 3 of the tutorial.
     async fn start(
         scenario: &Scenario,
         mut terminal: Terminal,
@@ -228,7 +229,7 @@ impl Client {
         Ok(client)
     }
 
-    /// The first half of step 4. Gives the key and its lease.
+    /// Runs the first half of step 4. Returns the AWS key and its lease ID.
     async fn request_a_key(&mut self, moto: &Moto) -> Outcome<(AwsKey, String)> {
         let shown = self.type_in(READ)?;
         has_rows(
@@ -244,7 +245,7 @@ impl Client {
             secret: row(&shown, "secret_key")?,
             token: String::new(),
         };
-        ensure(moto.lets_read(&key)?, || "AWS refuses the key".into())?;
+        ensure(moto.lets_read(&key)?, || "AWS rejects the key".into())?;
         let request = "path=/v1/aws/creds/readonly method=GET";
         self.logs_a_miss(request, "lease").await?;
         self.logs(&[
@@ -262,11 +263,11 @@ impl Client {
             "[DEBUG] cache.leasecache: returning cached response: path=/v1/aws/creds/readonly",
         ])
         .await?;
-        ensure(moto.users()?.len() == 1, || "AWS has another user".into())?;
+        ensure(moto.users()?.len() == 1, || "a second IAM user was created".into())?;
         Ok((key, lease))
     }
 
-    /// The second half of step 4. Gives the token that the student has made.
+    /// Runs the second half of step 4. Returns the token that the student created.
     async fn request_tokens(&mut self) -> Outcome<String> {
         let shown =
             self.type_in(r#"vault login -method=userpass username="student" password="pAssw0rd""#)?;
@@ -296,7 +297,7 @@ impl Client {
         ])
         .await?;
 
-        // A token is renewed when that is due, which a short one shows soon.
+        // Tokens are renewed only when due, so use a short TTL to see a renewal.
         self.type_in("vault token create -ttl=7s")?;
         self.logs(&[
             "[DEBUG] cache.leasecache: secret renewed: path=/v1/auth/token/create",
@@ -305,7 +306,7 @@ impl Client {
         Ok(token)
     }
 
-    /// Step 5.
+    /// Runs step 5 of the tutorial.
     async fn evict(&mut self, lease: &str, token: &str) -> Outcome<()> {
         let post = |data: &str, path: &str| {
             format!("curl --fail --request POST --data '{data}' $VAULT_AGENT_ADDR/{path}")
@@ -335,14 +336,14 @@ impl Client {
         self.logs_an_eviction("/v1/auth/userpass/login/student")
             .await?;
         self.another_token_than(&token)?;
-        // The agent knows the student no more: from here on its own token is used again.
+        // The student's token is no longer cached, so switch back to the agent's token.
         self.terminal.variables.remove("VAULT_TOKEN");
         self.type_in("rm .*-token").map(drop)
     }
 
     fn another_token_than(&mut self, old: &str) -> Outcome<String> {
         let token = row(&self.type_in(CREATE)?, "token")?;
-        ensure(token != old, || "the token is still handed out".into())?;
+        ensure(token != old, || "the old token is still returned".into())?;
         Ok(token)
     }
 
@@ -351,10 +352,10 @@ impl Client {
         self.terminal.type_in(line)
     }
 
-    /// Waits until the agent has logged these texts since the last line was typed.
+    /// Waits until the agent has logged all of `wanted` since the last command.
     async fn logs(&self, wanted: &[&str]) -> Outcome<()> {
         until("the agent logs what the tutorial shows", SOON, async || {
-            // OpenBao's command line writes by either verb.
+            // OpenBao's CLI uses both PUT and POST for writes.
             let log = self.agent.log()?[self.logged..].replace("method=PUT", "method=POST");
             let missing = wanted.iter().find(|line| !log.contains(**line));
             missing.map_or(Ok(()), |line| Err(format!("{line:?} isn't in\n{log}")))
@@ -384,7 +385,7 @@ impl Client {
     }
 }
 
-/// The value of a row in a table that a command has printed.
+/// Returns the value of a row in a CLI output table.
 fn row(table: &str, key: &str) -> Outcome<String> {
     let mut rows = table.lines().filter_map(|line| line.split_once("  "));
     let found = rows.find(|(name, _)| *name == key);

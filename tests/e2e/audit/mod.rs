@@ -1,4 +1,5 @@
-//! Audit devices of real processes: what is recorded, what is refused when it can't be, and how that ends.
+//! Audit devices on real nodes: what is recorded, how calls fail when it cannot be, and how nodes
+//! recover.
 
 mod recipe;
 mod records;
@@ -12,7 +13,7 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, ServerOptions};
 
 use crate::text;
 
-/// A file in the folder of each node.
+/// An audit device that writes to a file in each node's directory.
 const TO_FILE: &str =
     "audit \"file\" \"file\" {\n  options {\n    file_path = \"{dir}/audit.log\"\n  }\n}\n";
 
@@ -27,19 +28,19 @@ pub fn log_of(cluster: &ServerCluster, index: usize) -> Outcome<PathBuf> {
     Ok(cluster.node(index)?.dir.join("audit.log"))
 }
 
-/// The records of a file: each line is one.
+/// Reads an audit log, which has one JSON record per line.
 pub fn records(path: &PathBuf) -> Outcome<Vec<Value>> {
     let log = fs::read_to_string(path).map_err(text)?;
     let read = |line| serde_json::from_str(line).map_err(|error| format!("{error}: {line}"));
     log.lines().map(read).collect()
 }
 
-/// The path of a record's request.
+/// Returns the request path of a record.
 fn path_of(record: &Value) -> &str {
     record["request"]["path"].as_str().unwrap_or_default()
 }
 
-/// Writes the configuration of a node anew, with this in the place of its audit stanzas, and has it read.
+/// Replaces a node's audit stanzas with `audit`, and reloads its configuration.
 fn configure(cluster: &mut ServerCluster, index: usize, audit: &str) -> Outcome<()> {
     let node = cluster.node(index)?;
     let old = fs::read_to_string(node.config()).map_err(text)?;

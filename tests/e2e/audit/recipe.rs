@@ -1,4 +1,4 @@
-//! The commands of docs/audit.md, as a person types them.
+//! Runs the shell commands in docs/audit.md.
 
 use tenure_tests::ports::free_address;
 use tenure_tests::server_cluster::tenure_binary;
@@ -6,7 +6,7 @@ use tenure_tests::server_cluster::tenure_binary;
 use crate::{ensure, run, run_with_input, text};
 
 const PAGE: &str = include_str!("../../../docs/audit.md");
-/// Where the page has its server.
+/// The server address that the page uses.
 const ADDRESS: &str = "127.0.0.1:8200";
 
 #[test]
@@ -22,7 +22,7 @@ fn the_recipe_for_audits_works() {
                 &[(ADDRESS, &free_address().to_string())],
             )?;
             let binary = tenure_binary()?;
-            let folder = binary.parent().ok_or("the program lies nowhere")?;
+            let folder = binary.parent().ok_or("the binary has no parent directory")?;
             let path = format!(
                 "{}:{}",
                 folder.display(),

@@ -1,4 +1,4 @@
-//! What is recorded, where, and how often; and that no secret is among it.
+//! What the audit log records, on which node and how often, and that it contains no secrets.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +17,7 @@ use crate::{ensure, make, run, start, text, wish};
 
 const CALLS: usize = 20;
 
-/// How often a path is in the records of each node, by type and operation.
+/// Counts each node's records by path, operation and type.
 fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usize>>> {
     let mut counts = BTreeMap::new();
     for index in 0..3 {
@@ -36,10 +36,11 @@ fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usi
     Ok(counts)
 }
 
-/// Calls through a standby: what writes is recorded by the active node, what reads by the standby, each once, with the
-/// rule that decided; messages of streams, a snapshot and refusals, too. No value, token or accessor is in the files.
+/// For calls through a standby, the active node records writes and the standby records reads, each
+/// once and with the deciding rule. Stream messages, snapshots and denials are recorded too. No
+/// value, token or accessor appears in the logs.
 ///
-/// Planted bug: a standby that records what it passes on, too. Caught.
+/// Fails if a standby also records the calls that it forwards.
 #[test]
 fn every_call_is_recorded_once_where_it_is_carried_out() {
     let name = "audit::records::every_call_is_recorded_once_where_it_is_carried_out";
@@ -114,7 +115,7 @@ fn every_call_is_recorded_once_where_it_is_carried_out() {
         is_once("cubbyhole/wrong", "update", active)?;
         is_once("no/../path", "read", standby)?;
         is_once("sys/storage/raft/snapshot", "read", standby)?;
-        // Two messages of one stream.
+        // Each of the two stream messages has its own record.
         let renewals = all.get(&("sys/leases/renew".to_owned(), "update request".to_owned()));
         ensure(renewals.is_some_and(|nodes| nodes[active] == 2), || {
             format!("{renewals:?}")
@@ -147,7 +148,7 @@ fn every_call_is_recorded_once_where_it_is_carried_out() {
     });
 }
 
-/// A watch that is opened and left, and a stream of two renewals.
+/// Opens and closes a watch, and sends two renewals on a keep-alive stream.
 async fn streams(cluster: &ServerCluster, index: usize, token: &Secret) -> Outcome<()> {
     let client = cluster.node(index)?.client_of(token);
     let lease_id = granted(&client, "audited/lease", 600).await?;
@@ -162,7 +163,8 @@ async fn streams(cluster: &ServerCluster, index: usize, token: &Secret) -> Outco
     opened(watch(&client, "audited", None)).await.map(drop)
 }
 
-/// Each record says by which rule of which policy the call was allowed, or that none allows it.
+/// Checks that each record names the rule and policy that allowed the call, or shows that it was
+/// denied.
 fn rules(cluster: &ServerCluster, active: usize, standby: usize) -> Outcome<()> {
     let find = |index, path: &str| -> Outcome<Value> {
         let mut found = records(&log_of(cluster, index)?)?.into_iter();
@@ -188,9 +190,8 @@ fn rules(cluster: &ServerCluster, active: usize, standby: usize) -> Outcome<()> 
     })
 }
 
-/// Files that are moved away and opened anew while calls go on lose no record and have none twice.
-///
-/// Planted bug: SIGHUP leaves the old file open. Caught.
+/// Rotating the log file under load loses and duplicates no record. Fails if SIGHUP leaves the old
+/// file open.
 #[test]
 fn no_record_is_lost_when_files_rotate() {
     let name = "audit::records::no_record_is_lost_when_files_rotate";
@@ -231,7 +232,7 @@ fn no_record_is_lost_when_files_rotate() {
     });
 }
 
-/// Without a device nothing is recorded, and one that is configured later records from then on.
+/// Devices are added and removed by reloading the configuration.
 #[test]
 fn devices_come_and_go_with_the_configuration() {
     let name = "audit::records::devices_come_and_go_with_the_configuration";
@@ -247,7 +248,7 @@ fn devices_come_and_go_with_the_configuration() {
                     .collect::<Vec<_>>(),
             )
         };
-        ensure(names().await? == ["file"], || "another device".into())?;
+        ensure(names().await? == ["file"], || "unexpected devices".into())?;
         let two = "audit \"stdout\" \"out\" {}\naudit \"file\" \"other\" {\n  options {\n    file_path = \
                    \"{dir}/other.log\"\n  }\n}\n";
         configure(&mut cluster, 0, two)?;
@@ -258,7 +259,7 @@ fn devices_come_and_go_with_the_configuration() {
         .await?;
         let other = cluster.node(0)?.dir.join("other.log");
         let out = cluster.node_mut(0)?.process()?.stdout().to_owned();
-        // One of them has the record before the answer, the other one soon after.
+        // One device has the record before the response, and the other shortly after.
         until("both are written to", SOON, async || {
             let counts = [records(&other)?.len(), records(&out)?.len()];
             ensure(!counts.contains(&0), || format!("{counts:?}"))

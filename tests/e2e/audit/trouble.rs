@@ -1,5 +1,5 @@
-//! Devices that can't be written to: calls are refused and nothing is done, health says so, and all goes on as soon
-//! as one device works.
+//! Failing audit devices. Calls are rejected without effect, health reports the problem, and
+//! service resumes as soon as one device works.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader};
@@ -13,13 +13,13 @@ use super::{TO_FILE, configure, log_of, records, with_file};
 use crate::http_client::Http;
 use crate::{ensure, make, run, start, text, wish};
 
-/// Starts the program with SIGXFSZ ignored, so that writing beyond a limit is an error.
+/// Starts the server with SIGXFSZ ignored, so that exceeding the file size limit is a write error.
 const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
-/// No other file of a young node is as large.
+/// The file size limit. No other file of a new node is this large.
 const FULL_BYTES: u64 = 256 << 20;
-/// What is left of them: less than any record has.
+/// The space left below the limit, which is less than any record.
 const ROOM_BYTES: u64 = 100;
-/// A device that hangs is waited for so long, and a busy machine takes some more.
+/// The timeout for a hung device, plus a margin for a busy machine.
 const HANGS_WITHIN: Duration = Duration::from_secs(8);
 
 const TO_PIPE: &str =
@@ -32,7 +32,7 @@ async fn refuses(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     ensure(is_it, || error.to_string())
 }
 
-/// Health, status and metrics show it, and unsealing goes on.
+/// Checks that health and status report the blocked audit log, and that `unseal` still responds.
 async fn shows(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
     let node = cluster.node(index)?;
     node.wait_health("tenure.ready", Health::NotServing).await?;
@@ -68,9 +68,8 @@ async fn shows(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
     })
 }
 
-/// A disk that is full refuses all calls, leaves no half record, and is found to have room again without a call.
-///
-/// Planted bug: a request is carried out though it can't be recorded. Caught.
+/// With a full disk, all calls are rejected without effect and no partial record remains. The node
+/// detects free space without needing a call.
 #[test]
 fn a_full_disk_refuses_calls() {
     run(
@@ -82,7 +81,7 @@ fn a_full_disk_refuses_calls() {
             };
             let mut cluster = start(scenario, options).await?;
             let log = log_of(&cluster, 0)?;
-            // The file has holes, and no room for a record.
+            // Extend the file sparsely, leaving too little space for a record.
             let file = OpenOptions::new().write(true).open(&log).map_err(text)?;
             file.set_len(FULL_BYTES - ROOM_BYTES).map_err(text)?;
             cluster
@@ -99,10 +98,10 @@ fn a_full_disk_refuses_calls() {
             shows(&mut cluster, 0).await?;
             let length = fs::metadata(&log).map_err(text)?.len();
             ensure(length == FULL_BYTES - ROOM_BYTES, || {
-                format!("half a record is left: {length}")
+                format!("a partial record remains: {length}")
             })?;
 
-            // As `copytruncate` does.
+            // Truncate the file, as logrotate's `copytruncate` does.
             file.set_len(0).map_err(text)?;
             cluster
                 .node(0)?
@@ -110,17 +109,16 @@ fn a_full_disk_refuses_calls() {
                 .await?;
             let policies = root.list_policies().await.map_err(text)?;
             ensure(!format!("{policies:?}").contains("refused"), || {
-                "what was refused was done".into()
+                "the rejected write was applied".into()
             })?;
             ensure(!records(&log)?.is_empty(), || "nothing is recorded".into())
         },
     );
 }
 
-/// A device that hangs (a pipe that nobody reads) holds up the first calls for its deadline, and then nobody; another
-/// node leads, and the cluster goes on. With another device calls are served. SIGHUP with a mended configuration ends it.
-///
-/// Planted bug: a leader that does not hand over. Caught.
+/// A hung device (a pipe with no reader) delays only the first calls, until it times out. The node
+/// then transfers leadership, and the cluster keeps serving. The node serves again once a working
+/// device is added with SIGHUP.
 #[test]
 fn a_device_that_hangs_stops_nobody() {
     let name = "audit::trouble::a_device_that_hangs_stops_nobody";
@@ -136,7 +134,7 @@ fn a_device_that_hangs_stops_nobody() {
             ensure(made.success(), || "mkfifo failed".into())?;
         }
         configure(&mut cluster, active, TO_PIPE)?;
-        until("calls are refused", SOON, async || {
+        until("calls are rejected", SOON, async || {
             let asked = Instant::now();
             let refused = refuses(&cluster, active).await;
             ensure(asked.elapsed() < HANGS_WITHIN, || {
@@ -148,19 +146,19 @@ fn a_device_that_hangs_stops_nobody() {
         let asked = Instant::now();
         refuses(&cluster, active).await?;
         ensure(asked.elapsed() < Duration::from_secs(1), || {
-            format!("still waited for: {:?}", asked.elapsed())
+            format!("the call still waited for the device: {:?}", asked.elapsed())
         })?;
         shows(&mut cluster, active).await?;
-        scenario.say("refused and shown");
+        scenario.say("calls are rejected and the problem is reported");
         until("another node leads", SOON, async || {
             let now = cluster.wait_active().await?;
             ensure(now != active, || "it still leads".into())
         })
         .await?;
-        // The node that carries it out records it.
+        // A forwarded call is recorded by the node that executes it, so it succeeds.
         make(&cluster.root_at(active)?, wish("passed on")).await?;
 
-        // One device that works is enough.
+        // One working device is enough.
         configure(&mut cluster, active, &[TO_PIPE, TO_FILE].concat())?;
         cluster
             .node(active)?
@@ -178,9 +176,9 @@ fn a_device_that_hangs_stops_nobody() {
             .iter()
             .any(|problem| problem.kind == "audit_blocked");
         ensure(!blocked, || format!("{:?}", status.problems))?;
-        scenario.say(format!("served with one of two; told: {failing}"));
+        scenario.say(format!("serving with one of two devices; problem reported: {failing}"));
         let asked = Instant::now();
-        until("the pipe is told, and not waited for", SOON, async || {
+        until("the hung pipe is reported", SOON, async || {
             let status = cluster.node(active)?.status().await.map_err(text)?;
             let mut problems = status.problems.iter();
             ensure(
@@ -197,10 +195,8 @@ fn a_device_that_hangs_stops_nobody() {
     });
 }
 
-/// An answer that can't be recorded isn't given. What the call made is ended in one commit, and a repetition under
-/// the same request id is a call of its own.
-///
-/// Planted bug: the token lives on. Caught.
+/// A response that cannot be recorded is not returned. Whatever the call created is revoked in one
+/// commit, and a retry with the same request ID runs as a new call.
 #[test]
 fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
     let name = "audit::trouble::what_a_call_made_ends_when_its_answer_cannot_be_recorded";
@@ -212,7 +208,7 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
             .status()
             .map_err(text)?;
         ensure(made.success(), || "mkfifo failed".into())?;
-        // Reads up to the request, and is gone before the answer comes.
+        // Read up to the request record, then close the pipe before the response record.
         let reader = std::thread::spawn(move || -> std::io::Result<()> {
             let mut lines = BufReader::new(File::open(pipe)?).lines();
             lines.find(|line| {
@@ -223,7 +219,7 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
         });
         configure(&mut cluster, 0, TO_PIPE)?;
         let root = cluster.root_at(0)?.with_retry_window(Duration::ZERO);
-        until("the pipe is in force", SOON, async || {
+        until("the pipe device is active", SOON, async || {
             let devices = root.list_audit_devices().await.map_err(text)?;
             ensure(devices.iter().any(|device| device.path == "pipe"), || {
                 "not yet".into()
@@ -235,9 +231,9 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
             ..wish("unrecorded")
         };
         let made = root.create_token(request.clone()).await;
-        let error = made.err().ok_or("a token is given out without a record")?;
+        let error = made.err().ok_or("a token was returned without an audit record")?;
         ensure(error.reason() == Some("NOT_AUDITED"), || error.to_string())?;
-        let read = reader.join().map_err(|_| "the reader broke".to_owned())?;
+        let read = reader.join().map_err(|_| "the reader thread panicked".to_owned())?;
         read.map_err(text)?;
 
         configure(&mut cluster, 0, TO_FILE)?;
@@ -263,7 +259,7 @@ fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
             Ok::<_, String>(names)
         };
         let names = named().await?;
-        ensure(names == ["root"], || format!("alive: {names:?}"))?;
+        ensure(names == ["root"], || format!("valid tokens: {names:?}"))?;
         let (token, _) = make(&root, request).await?;
         cluster.node(0)?.accepts(&token).await
     });

@@ -1,11 +1,11 @@
-//! Users that are being made when something breaks off.
+//! An interrupted credential request leaves no IAM user behind.
 
 use tokio::time::timeout;
 
 use super::*;
 use crate::run;
 
-/// Asks for a key, and hangs up while AWS stands still.
+/// Pauses AWS, requests credentials, and disconnects before the response.
 async fn begin(cluster: &ServerCluster, moto: &mut Moto, index: usize) -> Outcome<()> {
     moto.process.pause();
     let root = cluster.root();
@@ -14,18 +14,18 @@ async fn begin(cluster: &ServerCluster, moto: &mut Moto, index: usize) -> Outcom
         Duration::from_secs(2),
         caller.ask("GET", "aws/creds/reader", ""),
     );
-    ensure(asked.await.is_err(), || "it was too quick".into())
+    ensure(asked.await.is_err(), || "the request finished while AWS was paused".into())
 }
 
-/// AWS goes on with what it was asked for, whoever is gone.
+/// AWS completes a request even after the client has disconnected.
 #[test]
 fn who_goes_away_leaves_no_user() {
     run("aws::broken_off::who_goes_away", async |scenario| {
         let (cluster, mut moto, mut http) = with_aws(scenario).await?;
         begin(&cluster, &mut moto, 1).await?;
         moto.process.resume();
-        // It is made now, for nobody.
-        until("the lease has ended", BOUND, async || {
+        // AWS now creates the user, but no client receives it.
+        until("the lease is gone", BOUND, async || {
             let counted = http
                 .ask("GET", "sys/leases/count?prefix=aws", "")
                 .await?
@@ -48,8 +48,8 @@ fn a_node_that_dies_leaves_no_user() {
         cluster.node_mut(active)?.kill();
         let next = cluster.wait_active_but(&[active]).await?;
         moto.process.resume();
-        scenario.say("AWS goes on with what a dead node has asked for");
-        // The next node ends it, and all goes on.
+        scenario.say("AWS resumed the dead node's request");
+        // The next active node deletes the user and keeps serving.
         no_user_is_left(&moto).await?;
         let root = cluster.root();
         let mut http = Http::to(&cluster, next, root.expose()).await?;

@@ -1,9 +1,10 @@
-//! The life of a key: made through any node, renewed, ended.
+//! The lifecycle of dynamic AWS credentials: creation through any node, renewal and revocation.
 
 use super::*;
 use crate::{paths::Shell, recipes, run, text};
 
-/// Planted bug: what hangs on a user isn't taken away. Caught: AWS refused to delete it, and it stayed.
+/// Fails if a user's attached resources are not removed first, because AWS then refuses to delete
+/// it.
 #[test]
 fn a_key_works_as_long_as_its_lease_lives() {
     run("aws::keys::a_key_works_as_long", async |scenario| {
@@ -37,7 +38,7 @@ fn a_key_works_as_long_as_its_lease_lives() {
         })?;
         scenario.say("a service has a key that works");
 
-        // What a user has made itself goes, too.
+        // Resources that were added to the user later are deleted too.
         let user = moto.users()?.pop().ok_or("no user")?;
         let more = format!(
             "iam = client('iam')\niam.create_login_profile(UserName='{user}', Password='Aa1!aaaaaaaaaa')\n\
@@ -48,14 +49,14 @@ fn a_key_works_as_long_as_its_lease_lives() {
         http.ask("POST", "auth/token/revoke", &revoke)
             .await?
             .must_be(204)?;
-        until("AWS refuses the key", BOUND, async || {
+        until("AWS rejects the key", BOUND, async || {
             ensure(!moto.lets_read(&own)?, || "it works".into())
         })
         .await?;
         no_user_is_left(&moto).await?;
-        scenario.say("the key ended with the token of the service");
+        scenario.say("the key was revoked with the service's token");
 
-        // Wrapped, nobody sees it on its way.
+        // A wrapped response does not reveal the credentials.
         let headers = format!(
             "x-vault-token: {}\r\nx-vault-wrap-ttl: 60\r\n",
             cluster.root().expose()
@@ -84,7 +85,7 @@ fn a_key_works_as_long_as_its_lease_lives() {
             "it is still there".into()
         })?;
 
-        // By POST, and ended with the mount.
+        // POST also issues credentials, and unmounting revokes them.
         let answer = http
             .ask("POST", "aws/creds/reader", "{}")
             .await?
@@ -117,7 +118,7 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
             who.clone()
         })?;
 
-        // The command line asks with a request id, under which the answer is kept once it is whole.
+        // The CLI sends a request ID, so the response is saved once it is complete.
         let shell = Shell::of(&cluster, 1, scenario.dir())?;
         let read = shell.good(&["read", "-format=json", "aws/creds/reader"])?;
         let read: serde_json::Value = serde_json::from_str(&read).map_err(text)?;
@@ -151,15 +152,15 @@ fn a_role_is_assumed_and_the_root_key_replaced() {
             .ask("GET", "aws/creds/reader", "")
             .await?
             .must_be(200)?)?;
-        ensure(moto.lets_read(&made)?, || "the new key is of no use".into())?;
+        ensure(moto.lets_read(&made)?, || "credentials issued after the rotation do not work".into())?;
         http.ask("POST", "aws/config/rotate-root", "")
             .await?
             .must_be(200)?;
         http.ask("POST", "sys/leases/revoke-prefix/aws", "")
             .await?
             .must_be(204)?;
-        // By the key that is good now.
-        ensure(!moto.lets_read(&made)?, || "it works on".into())
+        // Revocation used the current root key.
+        ensure(!moto.lets_read(&made)?, || "the revoked key still works".into())
     });
 }
 
@@ -170,7 +171,7 @@ fn the_recipe_for_keys_of_aws_works() {
     run("aws::keys::the_recipe_for_keys", async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
         let cluster = three(scenario).await?;
-        // The page replaces the key of the first user.
+        // The guide rotates the first user's key, so logins need a second user.
         let made = moto.run(
             &moto.admin,
             "

@@ -1,4 +1,4 @@
-//! Logins by signatures that moto judges.
+//! IAM logins, with signatures that moto verifies.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_server::effects::aws::{AwsEndpoint, AwsKeys, signature};
@@ -9,7 +9,7 @@ use crate::{paths::Shell, run, run_with_input};
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
-/// The headers of a request to AWS's own STS, signed by this key.
+/// Returns the encoded headers of an STS `GetCallerIdentity` request, signed with `key`.
 pub fn signed(key: &AwsKey, server_id: &str) -> Outcome<String> {
     let keys = AwsKeys::new(
         &key.id,
@@ -105,7 +105,7 @@ fn users_and_roles_of_aws_log_in() {
         let refused = log_in(&mut anybody, "admin", &signed(&forged, server)?).await?;
         ensure(refused.status == 403, || format!("{refused:?}"))?;
 
-        // The command line signs by itself.
+        // The CLI signs the request itself.
         let mut shell = Shell::of(&cluster, 1, scenario.dir())?;
         shell.token.clear();
         let mut command = shell.command(&[

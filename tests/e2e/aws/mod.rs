@@ -1,4 +1,4 @@
-//! Keys of AWS on lease, logins by its signatures, and its key management as a seal, against moto, which judges
+//! Dynamic AWS credentials, IAM logins and the KMS seal, tested against moto, which enforces
 //! signatures and policies.
 
 mod broken_off;
@@ -16,10 +16,10 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, until};
 use crate::http_client::{Answer, Http};
 use crate::{ensure, three};
 
-/// What takes longer doesn't come.
+/// The timeout for operations that involve moto.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// A key that was made, with its lease.
+/// Extracts the credentials and the lease ID from a response.
 fn key(answer: &Answer) -> Outcome<(AwsKey, String)> {
     let token = answer.text("/data/security_token");
     let key = AwsKey {
@@ -30,8 +30,8 @@ fn key(answer: &Answer) -> Outcome<(AwsKey, String)> {
     Ok((key, answer.text("/lease_id")?))
 }
 
-/// Three nodes and an account of AWS, which they know: `reader` has users who may list buckets, `session` assumes a role
-/// with the same rights.
+/// Starts three nodes with the AWS engine configured for moto. The role `reader` creates IAM users
+/// that can list buckets, and `session` assumes an IAM role.
 async fn with_aws(scenario: &Scenario) -> Outcome<(ServerCluster, Moto, Http)> {
     let moto = Moto::start(&scenario.logs())?;
     scenario.say("moto is up");

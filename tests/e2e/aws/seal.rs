@@ -1,4 +1,4 @@
-//! Nodes that a key of AWS's key management opens.
+//! Auto-unseal with AWS KMS.
 
 use tenure_client::Health;
 use tenure_tests::server_cluster::ServerOptions;
@@ -8,7 +8,7 @@ use crate::{auto_unseal, run};
 
 const PAGE: &str = include_str!("../../../docs/aws.md");
 
-/// The stanza is that of the page; the keys are those of the environment.
+/// Uses the `seal` stanza from the guide, with credentials from the environment.
 #[test]
 fn nodes_open_themselves_by_kms() {
     run("aws::seal::nodes_open_themselves", async |scenario| {
@@ -30,7 +30,7 @@ fn nodes_open_themselves_by_kms() {
         ];
         let mut cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         auto_unseal::found(&mut cluster).await?;
-        scenario.say("three nodes have opened themselves");
+        scenario.say("three nodes unsealed themselves");
         moto.process.pause();
         for node in &mut cluster.nodes {
             node.kill();
@@ -39,7 +39,7 @@ fn nodes_open_themselves_by_kms() {
             cluster.node_mut(index)?;
             cluster.restart(index).await?;
         }
-        // They wait for AWS, and come back with it.
+        // The nodes wait for AWS, and unseal once it is available.
         moto.process.resume();
         for node in &cluster.nodes {
             node.wait_health("tenure.ready", Health::Serving).await?;

@@ -1,8 +1,8 @@
-//! A bare raft node for the fault tests: the replicated store alone, without the server. It
-//! takes commands on a loopback port (a line for a call, a line for its answer) and traces
-//! to standard error what the tests judge: `leading term=<t> id=<n>`.
+//! A bare Raft node for the fault tests: the replicated store without the server.
 //!
-//! Everything that depends on the raft crate's node API is in this file.
+//! It reads one command per line from a loopback port and writes one response line. It logs
+//! `leading term=<t> id=<n>` to standard error for the invariant checks. All of the tests' uses of
+//! the `raft` crate's node API are in this file.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
@@ -32,14 +32,14 @@ use tokio::time::Instant;
 use tokio_stream::StreamExt;
 
 const CALL_BOUND: Duration = Duration::from_secs(5);
-/// Tag of the layer above the seam.
+/// The key tag of application records.
 const TAG: u8 = 2;
-/// Tag of the pieces of a backup that is being restored.
+/// The key tag of staged restore chunks.
 const STAGED_TAG: u8 = 3;
 const SCAN_ROWS: usize = 1_000;
 const FILL_TXN_BYTES: usize = 512 << 10;
 
-/// The machine's clock, moved by so many milliseconds.
+/// The system clock plus an offset in milliseconds.
 struct ShiftedClock(AtomicI64);
 
 impl WallClock for ShiftedClock {
@@ -68,7 +68,7 @@ impl Arguments {
         let (mut data, mut name, mut peer, mut control) = (None, None, None, None);
         let (mut sealed, mut seeds) = (false, Vec::new());
         let (mut snapshot_log_bytes, mut entries_kept) = (SNAPSHOT_LOG_BYTES, ENTRIES_KEPT);
-        // Two cores carry three nodes, their load and the checks.
+        // Timing must tolerate three nodes, their load and the checks sharing two cores.
         let mut timing = Timing {
             heartbeat_ms: 80,
             election_min_ms: 400,
@@ -132,8 +132,8 @@ fn main() -> ExitCode {
     code
 }
 
-/// A failpoint kills the process like kill -9 does: no unwinding, no destructors, no exit
-/// handlers. Any other panic is a bug: it is shown, and ends the process at once.
+/// Makes a failpoint kill the process with SIGKILL, so that no unwinding, destructors or exit
+/// handlers run. Any other panic is a bug: it is printed and aborts the process.
 fn die_at_failpoints() {
     let shown = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -219,7 +219,7 @@ async fn run(arguments: Arguments) -> ExitCode {
     }
 }
 
-/// Activates the node whenever it leads and may.
+/// Activates the node whenever it is the leader and unsealed.
 async fn lead(service: Arc<Service>) {
     let node = &service.node;
     let mut leadership = node.leadership();
@@ -276,7 +276,7 @@ fn refused(error: impl std::fmt::Display) -> String {
     format!("refused {error}")
 }
 
-/// Reads change nothing: all may be retried.
+/// Reports a read error as `not-applied`, because reads are always safe to retry.
 fn unread(error: ReadError) -> String {
     format!("not-applied {error}")
 }
@@ -420,7 +420,7 @@ impl Service {
             }],
             ..Txn::default()
         };
-        // The view pins a snapshot: not across the commit.
+        // The view pins a RocksDB snapshot, so release it before the commit.
         drop(view);
         Ok(self.submit(txn).await?.to_string())
     }
@@ -434,7 +434,7 @@ impl Service {
         record(&view, key)
     }
 
-    /// All records below `k/`, read through ReadIndex.
+    /// Returns all records under `k/`, read through ReadIndex.
     async fn dump(&self) -> Result<String, String> {
         let (view, _) = self
             .node
@@ -501,7 +501,7 @@ impl Service {
         Ok(target.to_string())
     }
 
-    /// `count` records of `bytes` random bytes, in few large entries.
+    /// Writes `count` records of `bytes` random bytes each, in a few large entries.
     async fn fill(&self, count: u64, bytes: u64) -> Result<String, String> {
         let mut random = tenure_tests::Random::new(u64::from(std::process::id()));
         let mut ops = Vec::new();
@@ -541,7 +541,7 @@ impl Service {
         Ok(file.len().to_string())
     }
 
-    /// Restores the backup of a file.
+    /// Restores a backup from a file.
     async fn restore(&self, path: &str) -> Result<String, String> {
         let file = std::fs::read(path).map_err(refused)?;
         let mut restore = self.node.begin_restore().await.map_err(refused)?;
@@ -560,7 +560,7 @@ impl Service {
         Ok(swapped.map_err(refused)?.to_string())
     }
 
-    /// `count` small entries, one transaction each.
+    /// Writes `count` small entries, one transaction each.
     async fn entries(&self, count: u64) -> Result<String, String> {
         for n in 0..count {
             let key = key_of(&format!("e/{}", n % 100));

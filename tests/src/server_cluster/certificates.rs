@@ -1,5 +1,4 @@
-//! A certificate authority for one run: servers get certificates that clients can check, and
-//! nothing of it outlives the run.
+//! A throwaway certificate authority that issues the server certificates of one run.
 
 use std::fs;
 use std::io::Write;
@@ -14,16 +13,16 @@ use rcgen::{
 
 use super::Outcome;
 
-/// The authority.
+/// A test certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
 
 impl Authority {
-    /// Makes one, with a key of its own.
+    /// Creates a CA with a new key.
     pub fn new() -> Outcome<Self> {
-        Self::build().map_err(|error| format!("make a certificate authority: {error}"))
+        Self::build().map_err(|error| format!("failed to create a certificate authority: {error}"))
     }
 
     fn build() -> Result<Self, rcgen::Error> {
@@ -41,14 +40,14 @@ impl Authority {
         })
     }
 
-    /// Its certificate: what clients trust.
+    /// Returns the CA certificate, which clients trust.
     pub fn pem(&self) -> &str {
         &self.pem
     }
 
-    /// Makes a server's certificate for an address, and writes it and its key into a folder.
+    /// Issues a certificate for `ip`, and writes it and its key to `dir`. Returns both paths.
     pub fn server(&self, dir: &Path, ip: IpAddr) -> Outcome<(PathBuf, PathBuf)> {
-        let failed = |error: String| format!("make a server certificate: {error}");
+        let failed = |error: String| format!("failed to create a server certificate: {error}");
         let (chain, key) = self.sign(ip).map_err(|error| failed(error.to_string()))?;
         fs::create_dir_all(dir).map_err(|error| failed(error.to_string()))?;
         let paths = (dir.join("server.crt"), dir.join("server.key"));
@@ -66,7 +65,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, "tenure");
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        // Of a client, too: some listeners ask for one.
+        // Also valid as a client certificate, because some listeners require one.
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,

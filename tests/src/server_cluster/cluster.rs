@@ -1,4 +1,4 @@
-//! A whole cluster: start, initialise, unseal, find the active node.
+//! Starts, initializes and unseals a cluster, and finds its active node.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,35 +9,35 @@ use tenure_client::{Client, Health, Secret};
 use super::node::builder;
 use super::{Authority, Host, Outcome, SOON, ServerNode, SlowHardware, tenure_binary, until};
 
-/// How the nodes of a cluster run.
+/// Settings shared by all nodes of a cluster.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
-    /// The program.
+    /// Path of the `tenure` binary.
     pub binary: PathBuf,
     /// Number of nodes.
     pub nodes: usize,
-    /// Whether the client port speaks TLS.
+    /// Whether the client port uses TLS.
     pub tls: bool,
     /// `log_level` of the nodes.
     pub log_level: String,
-    /// Further lines of the listener stanza.
+    /// Extra lines for the `listener` stanza.
     pub listener: String,
-    /// Further lines of the storage stanza.
+    /// Extra lines for the `storage` stanza.
     pub storage: String,
-    /// Further lines at the top level. `{dir}` stands for the folder of the node.
+    /// Extra top-level configuration. `{dir}` is replaced with the node's directory.
     pub top: String,
-    /// A command before the program, which must become it (`exec`).
+    /// A wrapper command, which must `exec` the server.
     pub launcher: Vec<String>,
     /// Whether the nodes' wall clocks can be set (`ServerNode::shift_clock`).
     pub clocks: bool,
     /// Whether the nodes' disks and links can be slowed down (`ServerCluster::hardware`).
     pub slow_hardware: bool,
-    /// Where the nodes run, one after the other; none: here.
+    /// The network namespace of each node. If empty, nodes run in the test's namespace.
     pub hosts: Vec<Host>,
 }
 
 impl ServerOptions {
-    /// `nodes` nodes with default settings.
+    /// Creates options for `nodes` nodes with default settings.
     pub fn new(nodes: usize) -> Outcome<Self> {
         Ok(Self {
             binary: tenure_binary()?,
@@ -55,42 +55,42 @@ impl ServerOptions {
     }
 }
 
-/// What init showed.
+/// The keys that initialization returned.
 #[derive(Clone)]
 pub struct Keys {
-    /// All shares.
+    /// All key shares.
     pub shares: Vec<Vec<u8>>,
-    /// How many of them open a node.
+    /// The number of shares needed to unseal a node.
     pub threshold: usize,
     /// The root token.
     pub root: Secret,
 }
 
 impl Keys {
-    /// Just enough shares.
+    /// Returns the minimum set of shares that meets the threshold.
     pub fn quorum(&self) -> &[Vec<u8>] {
         &self.shares[..self.threshold.min(self.shares.len())]
     }
 }
 
-/// A cluster.
+/// A cluster of `tenure server` processes.
 pub struct ServerCluster {
-    /// Its nodes.
+    /// The nodes, in the order they were added.
     pub nodes: Vec<ServerNode>,
-    /// How they run.
+    /// Settings shared by all nodes.
     pub options: ServerOptions,
-    /// Who signed their certificates.
+    /// The CA that issued the nodes' certificates.
     pub authority: Authority,
     dir: PathBuf,
     logs: PathBuf,
     hardware: Vec<SlowHardware>,
-    /// What init showed, or what a test put in its place.
+    /// The keys from initialization. A test may replace them.
     pub keys: Option<Keys>,
 }
 
 impl ServerCluster {
-    /// Starts the nodes' processes, each knowing the others' addresses, and waits until they
-    /// answer. Nothing is initialised.
+    /// Starts the nodes, each configured to join the others, and waits until they respond. Does not
+    /// initialize the cluster.
     pub async fn spawn(dir: &Path, logs: &Path, options: ServerOptions) -> Outcome<Self> {
         let mut cluster = Self {
             nodes: Vec::new(),
@@ -107,7 +107,7 @@ impl ServerCluster {
         }
         if cluster.options.slow_hardware {
             let attached = SlowHardware::attach(&mut cluster.nodes).await;
-            cluster.hardware = attached.map_err(|error| format!("slow hardware: {error}"))?;
+            cluster.hardware = attached.map_err(|error| format!("failed to set up slow hardware: {error}"))?;
         }
         for index in 0..cluster.nodes.len() {
             cluster.launch(index)?;
@@ -118,7 +118,8 @@ impl ServerCluster {
         Ok(cluster)
     }
 
-    /// Starts a cluster that is initialised (5 shares, threshold 3), unsealed and complete.
+    /// Starts a cluster, initializes it (5 shares, threshold 3), and waits until all nodes are
+    /// unsealed voters.
     pub async fn start(dir: &Path, logs: &Path, options: ServerOptions) -> Outcome<Self> {
         let mut cluster = Self::spawn(dir, logs, options).await?;
         cluster.init(5, 3).await?;
@@ -127,7 +128,7 @@ impl ServerCluster {
         Ok(cluster)
     }
 
-    /// The next node, which has never run.
+    /// Creates the next node without starting it.
     fn new_node(&self) -> Outcome<ServerNode> {
         let index = self.nodes.len();
         let (name, host) = (format!("node-{}", index + 1), self.options.hosts.get(index));
@@ -139,7 +140,7 @@ impl ServerCluster {
         }
     }
 
-    /// Starts a node's process, with the configuration that the options say; doesn't wait for it.
+    /// Writes a node's configuration from the options, and starts it without waiting.
     pub fn launch(&mut self, index: usize) -> Outcome<()> {
         let own = self.node(index)?.peer;
         let others: Vec<_> = self
@@ -154,14 +155,14 @@ impl ServerCluster {
         node.spawn(&options, &logs)
     }
 
-    /// A node.
+    /// Returns the node at `index`.
     pub fn node(&self, index: usize) -> Outcome<&ServerNode> {
         self.nodes
             .get(index)
             .ok_or_else(|| format!("there is no node {index}"))
     }
 
-    /// A node.
+    /// Returns the node at `index`.
     pub fn node_mut(&mut self, index: usize) -> Outcome<&mut ServerNode> {
         self.nodes
             .get_mut(index)
@@ -174,16 +175,16 @@ impl ServerCluster {
         hardware.ok_or_else(|| format!("node {index} does not run on slow hardware"))
     }
 
-    /// Starts a node again and waits until it answers. It is sealed. One that still runs is killed
-    /// first: the new one needs its addresses.
+    /// Restarts a node and waits until it responds. It starts sealed. A running process is killed
+    /// first, to free its addresses.
     pub async fn restart(&mut self, index: usize) -> Outcome<()> {
         self.node_mut(index)?.kill();
         self.launch(index)?;
         self.node_mut(index)?.wait_up().await
     }
 
-    /// All nodes are down for a long time: they are killed, and come again when their clocks are
-    /// `shift_ms` ahead of true time.
+    /// Simulates a long outage: kills all nodes, then restarts and unseals them with their clocks
+    /// `shift_ms` ahead of real time.
     pub async fn sleep_until(&mut self, shift_ms: i64) -> Outcome<()> {
         for node in &mut self.nodes {
             node.kill();
@@ -196,7 +197,7 @@ impl ServerCluster {
         self.wait_complete().await
     }
 
-    /// Kills a node and gives it other addresses, which hold from its next start on.
+    /// Kills a node and assigns it new addresses for its next start.
     pub fn move_away(&mut self, index: usize) -> Outcome<()> {
         let node = self.nodes.get_mut(index);
         let node = node.ok_or_else(|| format!("there is no node {index}"))?;
@@ -204,7 +205,7 @@ impl ServerCluster {
         node.move_away(&self.authority)
     }
 
-    /// Adds a node that has never run: starts it and waits until it answers.
+    /// Starts a new node, waits until it responds, and returns its index.
     pub async fn add_node(&mut self) -> Outcome<usize> {
         let index = self.nodes.len();
         let node = self.new_node()?;
@@ -213,11 +214,11 @@ impl ServerCluster {
         Ok(index)
     }
 
-    /// Initialises the cluster on the first node.
+    /// Initializes the cluster on the first node.
     pub async fn init(&mut self, shares: u32, threshold: u32) -> Outcome<Keys> {
         let node = self.node(0)?;
         let made = node.client().init(shares, threshold).await;
-        let made = made.map_err(|error| format!("init: {error}\n{}", node.log_tail()))?;
+        let made = made.map_err(|error| format!("failed to initialize: {error}\n{}", node.log_tail()))?;
         let keys = Keys {
             shares: made.shares.iter().map(|share| share.to_vec()).collect(),
             threshold: threshold as usize,
@@ -227,26 +228,26 @@ impl ServerCluster {
         Ok(keys)
     }
 
-    /// The keys of the cluster.
+    /// Returns the cluster's keys.
     pub fn keys(&self) -> Outcome<&Keys> {
         self.keys
             .as_ref()
-            .ok_or_else(|| "the cluster isn't initialised".to_owned())
+            .ok_or_else(|| "the cluster is not initialized".to_owned())
     }
 
-    /// The root token.
+    /// Returns the root token.
     pub fn root(&self) -> Secret {
         self.keys
             .as_ref()
             .map_or_else(|| Secret::new("none"), |keys| keys.root.clone())
     }
 
-    /// Unseals a node with a quorum of shares. A node outside the cluster joins by this.
+    /// Unseals a node with a quorum of shares. This also joins a node that is not yet a member.
     pub async fn unseal(&self, index: usize) -> Outcome<()> {
         self.node(index)?.unseal(self.keys()?.quorum()).await
     }
 
-    /// Unseals all nodes, the first one first.
+    /// Unseals all nodes in order.
     pub async fn unseal_all(&self) -> Outcome<()> {
         for index in 0..self.nodes.len() {
             self.unseal(index).await?;
@@ -254,7 +255,7 @@ impl ServerCluster {
         Ok(())
     }
 
-    /// A client of all nodes, with the root token.
+    /// Returns a client for all nodes, with the root token.
     pub fn client(&self) -> Outcome<Client> {
         let urls = self.nodes.iter().map(ServerNode::url);
         let client = builder(&self.authority)
@@ -264,7 +265,7 @@ impl ServerCluster {
         client.map_err(|error| error.to_string())
     }
 
-    /// A client of some nodes, the first one asked first, with the root token.
+    /// Returns a client that tries the given nodes in order, with the root token.
     pub fn client_of(&self, indexes: &[usize]) -> Outcome<Client> {
         let urls: Outcome<Vec<String>> = indexes
             .iter()
@@ -277,12 +278,12 @@ impl ServerCluster {
         client.map_err(|error| error.to_string())
     }
 
-    /// A client of one node alone, with the root token.
+    /// Returns a client for only one node, with the root token.
     pub fn root_at(&self, index: usize) -> Outcome<Client> {
         Ok(self.node(index)?.client_of(&self.root()))
     }
 
-    /// The nodes that say that they are active, among those that answer.
+    /// Returns the nodes that respond and report being active.
     pub async fn actives(&mut self) -> Vec<usize> {
         let mut found = Vec::new();
         for (index, node) in self.nodes.iter_mut().enumerate() {
@@ -298,8 +299,8 @@ impl ServerCluster {
         self.wait_active_but(&[]).await
     }
 
-    /// Waits until exactly one node is active that isn't among `others` (nodes that are
-    /// paused, and would hold up each question).
+    /// Waits until exactly one node outside `excluded` is active. Exclude paused nodes, which would
+    /// delay every poll.
     pub async fn wait_active_but(&mut self, others: &[usize]) -> Outcome<usize> {
         until("one node is active", SOON, async || {
             let mut found = Vec::new();
@@ -319,29 +320,29 @@ impl ServerCluster {
         .await
     }
 
-    /// A standby.
+    /// Returns the index of a standby.
     pub async fn standby(&mut self) -> Outcome<usize> {
         let active = self.wait_active().await?;
         let standby = (0..self.nodes.len()).find(|index| *index != active);
-        standby.ok_or_else(|| "one node has no standby".to_owned())
+        standby.ok_or_else(|| "a single-node cluster has no standby".to_owned())
     }
 
-    /// The members as the active node sees them.
+    /// Returns the cluster status, including the members.
     pub async fn members(&self) -> Outcome<GetClusterStatusResponse> {
         let status = self.client()?.cluster_status().await;
-        status.map_err(|error| format!("cluster status: {error}"))
+        status.map_err(|error| format!("failed to get the cluster status: {error}"))
     }
 
-    /// The member of a node's name.
+    /// Returns the membership entry with this node's name.
     pub async fn member(&self, index: usize) -> Outcome<Member> {
         let name = &self.node(index)?.name;
         let members = self.members().await?.members;
         let found = members.into_iter().find(|member| member.name == *name);
-        found.ok_or_else(|| format!("{name} is no member"))
+        found.ok_or_else(|| format!("{name} is not a member"))
     }
 
-    /// Waits until every node that runs is a voter, unsealed, and has applied what is
-    /// committed now.
+    /// Waits until every running node is an unsealed voter and has applied the current commit
+    /// index.
     pub async fn wait_complete(&mut self) -> Outcome<()> {
         let goal = until("the committed index", SOON, async || self.members().await).await?;
         let goal = goal.committed_index;
@@ -355,13 +356,13 @@ impl ServerCluster {
             let members = self.members().await?.members;
             for name in &wanted {
                 let member = members.iter().find(|member| member.name == *name);
-                let member = member.ok_or_else(|| format!("{name} is no member"))?;
+                let member = member.ok_or_else(|| format!("{name} is not a member"))?;
                 let state = member
                     .state
                     .as_ref()
-                    .ok_or_else(|| format!("{name} is silent"))?;
+                    .ok_or_else(|| format!("{name} has not reported its state"))?;
                 if member.role() != MemberRole::Voter {
-                    return Err(format!("{name} is no voter"));
+                    return Err(format!("{name} is not a voter"));
                 }
                 if state.sealed || state.applied_index < goal {
                     let at = state.applied_index;
@@ -373,10 +374,10 @@ impl ServerCluster {
         .await
     }
 
-    /// Waits a bounded time for the cluster to take a write.
+    /// Waits until the cluster accepts a write.
     pub async fn wait_writable(&self, bound: Duration) -> Outcome<()> {
         let client = self.client()?;
-        until("a write is taken", bound, async || {
+        until("a write succeeds", bound, async || {
             let made = client.create_token(Default::default()).await;
             made.map(drop).map_err(|error| error.to_string())
         })

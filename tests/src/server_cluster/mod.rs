@@ -1,9 +1,9 @@
-//! Clusters of the real program: each node is a process `tenure server` with its own data
-//! folder, TLS certificate, ports and logs. Tests and the demo speak to them through the SDK
-//! alone, as every client does, and act on their processes with signals.
+//! Clusters of real servers. Each node is a `tenure server` process with its own data directory,
+//! TLS certificate, ports and logs. Tests and the demo access nodes only through the SDK, like any
+//! client, and control their processes with signals.
 //!
-//! Everything here answers with an [`Outcome`]: the demo is not a test, and says what went
-//! wrong in a sentence.
+//! Functions here return an [`Outcome`] instead of panicking, so that the demo can print a readable
+//! error.
 
 mod certificates;
 mod cluster;
@@ -23,24 +23,24 @@ pub use slow::{Link, SlowHardware};
 pub use traffic::{Notes, Traffic};
 pub use until::{SOON, in_parallel, until};
 
-/// A result whose error is a sentence for people.
+/// A result with a human-readable error.
 pub type Outcome<T> = Result<T, String>;
 
-/// The program under test: beside (or one folder above) the running test or demo, where
-/// cargo puts it. `TENURE_TEST_BINARY` names another one.
+/// Returns the `tenure` binary under test. Uses `TENURE_TEST_BINARY` if it is set, and otherwise
+/// looks next to the current executable and one directory above it.
 pub fn tenure_binary() -> Outcome<PathBuf> {
     if let Some(path) = std::env::var_os("TENURE_TEST_BINARY") {
         return Ok(path.into());
     }
-    let own = std::env::current_exe().map_err(|error| format!("where am I? {error}"))?;
+    let own = std::env::current_exe().map_err(|error| format!("failed to locate the current executable: {error}"))?;
     let folders = own.ancestors().skip(1).take(2);
     let found = folders
         .map(|folder| folder.join("tenure"))
         .find(|path| path.is_file());
     found.ok_or_else(|| {
         format!(
-            "there is no program `tenure` beside {}: build it first (`make build`; `make test` \
-             and `make demo` do it themselves)",
+            "no `tenure` binary found near {}: run `make build` first (`make test` and \
+             `make demo` do this automatically)",
             own.display()
         )
     })

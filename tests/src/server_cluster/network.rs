@@ -1,30 +1,30 @@
-//! A small network of its own for a cluster: each node in a network namespace with an address,
-//! joined by a bridge in another namespace, so that no packet filter of the machine is in
-//! between. Links are cut in one direction at a time, silently, as a broken switch would: a
-//! neighbour entry with an address that nobody has sends the packets nowhere. Clients sit on
-//! the bridge too, and reach every node whatever is cut between nodes.
+//! A private network for partition tests. Each node has its own network namespace and address. A
+//! bridge in a separate namespace connects them, so the host's packet filters do not interfere.
 //!
-//! Needs root and `ip` (Debian: iproute2). It goes with the value.
+//! A link is cut silently and in one direction, by a neighbour entry that points to an unused MAC
+//! address. Clients are also attached to the bridge, and can reach every node during a partition.
+//!
+//! Requires root and `ip` (Debian package iproute2). The network is deleted on drop.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::Outcome;
 
-/// No network card has it: locally administered, and not given out here.
+/// A locally administered MAC address that no interface has.
 const NOBODY: &str = "02:00:00:00:00:01";
 
-/// Where a node runs.
+/// The network identity of one node.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// Its address.
+    /// The IP address.
     pub ip: IpAddr,
-    /// Its network namespace.
+    /// The network namespace.
     pub namespace: String,
 }
 
 impl Host {
-    /// The command before the program that runs it there. It becomes the program: signals reach
-    /// the node itself.
+    /// Returns a command prefix that runs a program in this namespace. It execs the program, so
+    /// signals reach the node directly.
     pub fn launcher(&self) -> Vec<String> {
         ["ip", "netns", "exec", &self.namespace]
             .map(str::to_owned)
@@ -32,7 +32,7 @@ impl Host {
     }
 }
 
-/// Namespaces, and the links between them.
+/// A set of network namespaces and their links.
 #[derive(Debug)]
 pub struct Network {
     name: String,
@@ -40,13 +40,13 @@ pub struct Network {
     hosts: Vec<Host>,
 }
 
-/// Whether this process may make a network.
+/// Returns whether this process has the privileges to create a network.
 pub fn may_make_networks() -> bool {
     rustix::process::geteuid().is_root()
 }
 
 impl Network {
-    /// A network of so many hosts.
+    /// Creates a network with `hosts` hosts.
     pub fn new(hosts: usize) -> Outcome<Self> {
         let pid = std::process::id();
         let mut network = Self {
@@ -78,7 +78,7 @@ impl Network {
             ip(&format!("-n {namespace} link set eth0 up"))?;
             ip(&format!("-n {namespace} link set lo up"))?;
         }
-        // The clients' end, in the namespace of the test.
+        // The clients' interface, in the test's own namespace.
         let (outer, own) = (&self.name, self.address(254));
         ip(&format!(
             "-n {hub} link add clients type veth peer name {outer} netns {}",
@@ -94,12 +94,12 @@ impl Network {
         Ipv4Addr::new(a, b, c, host)
     }
 
-    /// Where the hosts are.
+    /// Returns the hosts.
     pub fn hosts(&self) -> &[Host] {
         &self.hosts
     }
 
-    /// From now on nothing that `from` sends reaches `to`.
+    /// Drops all packets from `from` to `to`.
     pub fn cut(&self, from: usize, to: usize) -> Outcome<()> {
         let (namespace, to) = self.link(from, to)?;
         ip(&format!(
@@ -108,7 +108,7 @@ impl Network {
         .map(drop)
     }
 
-    /// Makes it reach it again.
+    /// Restores the link from `from` to `to`.
     pub fn heal(&self, from: usize, to: usize) -> Outcome<()> {
         let (namespace, to) = self.link(from, to)?;
         ip(&format!("-n {namespace} neighbour delete {to} dev eth0")).map(drop)
@@ -125,7 +125,7 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // The links go with the namespaces, which live as long as a process in them.
+        // Links are deleted with their namespace, which exists until its last process exits.
         let _ = ip(&format!("link delete {}", self.name));
         for host in &self.hosts {
             let _ = ip(&format!("netns delete {}", host.namespace));
@@ -134,8 +134,8 @@ impl Drop for Network {
     }
 }
 
-/// A subnet that this machine knows no way to: another test run may have the first one. All of
-/// 198.18.0.0/15 is for tests and routed nowhere.
+/// Finds a subnet with no route on this machine, since a concurrent run may be using the first
+/// choice. All of 198.18.0.0/15 is reserved for testing.
 fn free_subnet(pid: u32) -> Outcome<[u8; 3]> {
     for number in pid..pid + 512 {
         let [a, b, c] = [198, 18 | (number >> 8) as u8 & 1, number as u8];
@@ -146,10 +146,10 @@ fn free_subnet(pid: u32) -> Outcome<[u8; 3]> {
     Err("no subnet is free".to_owned())
 }
 
-/// Runs `ip` with these arguments, and gives what it wrote.
+/// Runs `ip` with these arguments and returns its output.
 fn ip(arguments: &str) -> Outcome<String> {
     let output = crate::command("ip").args(arguments.split(' ')).output();
-    let output = output.map_err(|error| format!("`ip` is needed (iproute2): {error}"))?;
+    let output = output.map_err(|error| format!("failed to run `ip` (install iproute2): {error}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }

@@ -1,4 +1,4 @@
-//! One node: its configuration, its process, and questions to it alone.
+//! A single server: its configuration, its process, and requests directed only to it.
 
 use std::fmt::Write;
 use std::fs;
@@ -14,31 +14,32 @@ use crate::clockshift::ClockShift;
 use crate::ports::{free_address, loopback};
 use crate::process::Process;
 
-/// Bound of one question to one node. Short: a paused node must not hold a probe up.
+/// The timeout of one request to one node. It is short so that a paused node does not delay
+/// polling.
 const ASK: Duration = Duration::from_secs(2);
 
 /// A node of a cluster.
 pub struct ServerNode {
-    /// Its stable name.
+    /// The node name, which is stable across restarts.
     pub name: String,
-    /// Its folder: configuration and certificate.
+    /// The directory with the configuration and certificate.
     pub dir: PathBuf,
-    /// Its data folder.
+    /// The data directory.
     pub data: PathBuf,
-    /// Where clients reach it.
+    /// The client address.
     pub api: SocketAddr,
-    /// Where other nodes reach it.
+    /// The peer address.
     pub peer: SocketAddr,
-    /// Where it serves health checks in plain text.
+    /// The address of the plaintext health listener.
     pub health: SocketAddr,
-    /// Where it shows its metrics.
+    /// The address of the metrics listener.
     pub metrics: SocketAddr,
-    /// Environment of its next start.
+    /// Environment variables for the next start.
     pub environment: Vec<(String, String)>,
     tls: bool,
-    /// Its wall clock, if the cluster was asked for clocks that can be set.
+    /// The adjustable wall clock, if `ServerOptions::clocks` is set.
     pub clock: Option<ClockShift>,
-    /// What enters its network namespace, if it isn't the test's own.
+    /// The command prefix that enters the node's network namespace, if it has one.
     launcher: Vec<String>,
     process: Option<Process>,
     client: Client,
@@ -47,7 +48,7 @@ pub struct ServerNode {
 }
 
 impl ServerNode {
-    /// A node that has not run yet, with free ports and a certificate of its own.
+    /// Creates a node with free ports and its own certificate, without starting it.
     pub(super) fn new(
         dir: &Path,
         name: &str,
@@ -57,7 +58,7 @@ impl ServerNode {
     ) -> Outcome<Self> {
         let node = dir.join(name);
         authority.server(&node, host.map_or_else(loopback, |host| host.ip))?;
-        // A host of its own has all ports free.
+        // In a dedicated namespace, all ports are free.
         let address = |port| host.map_or_else(free_address, |host| (host.ip, port).into());
         let (api, peer, health) = (address(8200), address(8201), address(8202));
         let metrics = address(9200);
@@ -85,25 +86,25 @@ impl ServerNode {
         })
     }
 
-    /// Lets its wall clock be set, from its next start on.
+    /// Makes the wall clock adjustable from the next start on.
     pub(super) fn with_clock(mut self) -> Outcome<Self> {
         let clock = ClockShift::new(&self.dir.join("clock"));
-        let clock = clock.map_err(|error| format!("{}: a clock: {error}", self.name))?;
+        let clock = clock.map_err(|error| format!("{}: failed to create the clock file: {error}", self.name))?;
         self.environment.extend(clock.environment());
         self.clock = Some(clock);
         Ok(self)
     }
 
-    /// Sets its wall clock so far from true time, while it runs.
+    /// Sets the wall clock's offset from real time. Works while the node runs.
     pub fn shift_clock(&self, milliseconds: i64) -> Outcome<()> {
         let clock = self.clock.as_ref();
-        let clock = clock.ok_or_else(|| format!("{}: its clock can't be set", self.name))?;
+        let clock = clock.ok_or_else(|| format!("{}: the clock is not adjustable", self.name))?;
         clock
             .set_ms(milliseconds)
-            .map_err(|error| format!("{}: set its clock: {error}", self.name))
+            .map_err(|error| format!("{}: failed to set the clock: {error}", self.name))
     }
 
-    /// Gives it other addresses for clients and peers, from its next start on.
+    /// Assigns new client and peer addresses for the next start.
     pub(super) fn move_away(&mut self, authority: &Authority) -> Outcome<()> {
         (self.api, self.peer) = (free_address(), free_address());
         let client = builder(authority).address(self.url()).build();
@@ -111,17 +112,17 @@ impl ServerNode {
         Ok(())
     }
 
-    /// The URL that clients use.
+    /// Returns the URL that clients use.
     pub fn url(&self) -> String {
         url(self.tls, self.api)
     }
 
-    /// Its configuration file.
+    /// Returns the path of the configuration file.
     pub fn config(&self) -> PathBuf {
         self.dir.join("tenure.hcl")
     }
 
-    /// Writes its configuration. It asks the nodes of `join` to let it in.
+    /// Writes the configuration, with a `retry_join` stanza for each address in `join`.
     pub fn configure(&self, join: &[SocketAddr], options: &ServerOptions) -> Outcome<()> {
         let mut text = String::new();
         let joins: String = join
@@ -157,10 +158,10 @@ impl ServerNode {
         written
             .map_err(|error| error.to_string())
             .and_then(|()| fs::write(self.config(), text).map_err(|error| error.to_string()))
-            .map_err(|error| format!("write {}: {error}", self.config().display()))
+            .map_err(|error| format!("failed to write {}: {error}", self.config().display()))
     }
 
-    /// Starts its process; doesn't wait for it.
+    /// Starts the process without waiting for it to be ready.
     pub fn spawn(&mut self, options: &ServerOptions, logs: &Path) -> Outcome<()> {
         let binary = options.binary.display().to_string();
         let launchers = self.launcher.iter().chain(&options.launcher);
@@ -175,18 +176,18 @@ impl ServerNode {
         self.runs += 1;
         let process = Process::spawn(command, logs, &log);
         let process =
-            process.map_err(|error| format!("start {}: {error}", options.binary.display()))?;
+            process.map_err(|error| format!("failed to start {}: {error}", options.binary.display()))?;
         self.process = Some(process);
         Ok(())
     }
 
-    /// Waits until its process answers; fails at once when it ends.
+    /// Waits until the node responds. Fails immediately if the process exits.
     pub async fn wait_up(&mut self) -> Outcome<()> {
         let (name, plain) = (self.name.clone(), self.plain.clone());
-        let what = format!("{name} answers");
+        let what = format!("{name} responds");
         let up = until(&what, SOON, async || {
             if let Some(end) = self.process.as_mut().and_then(Process::exited) {
-                return Ok(Err(format!("{name} ended: {end}")));
+                return Ok(Err(format!("{name} exited: {end}")));
             }
             match plain.health("").await {
                 Ok(Health::Serving) => Ok(Ok(())),
@@ -200,28 +201,28 @@ impl ServerNode {
         }
     }
 
-    /// Its process.
+    /// Returns the most recently started process.
     pub fn process(&mut self) -> Outcome<&mut Process> {
         self.process
             .as_mut()
-            .ok_or_else(|| format!("{} doesn't run", self.name))
+            .ok_or_else(|| format!("{} has not been started", self.name))
     }
 
-    /// Whether its process runs.
+    /// Returns whether the process is running.
     pub fn runs(&mut self) -> bool {
         self.process
             .as_mut()
             .is_some_and(|process| process.exited().is_none())
     }
 
-    /// kill -9.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         if let Some(process) = &mut self.process {
             process.kill();
         }
     }
 
-    /// The last lines of its log.
+    /// Returns the last lines of the log.
     pub fn log_tail(&self) -> String {
         self.process
             .as_ref()
@@ -229,20 +230,21 @@ impl ServerNode {
             .unwrap_or_default()
     }
 
-    /// A client of this node alone, without a token.
+    /// Returns a client for only this node, without a token.
     pub fn client(&self) -> Client {
         self.client.clone()
     }
 
-    /// A client of this node alone, with a token.
+    /// Returns a client for only this node, with `token`.
     pub fn client_of(&self, token: &Secret) -> Client {
-        // Fails only for text that no server hands out; without a token it is refused.
+        // `with_token` fails only for a malformed token. A client without one is rejected in the
+        // same way.
         self.client
             .with_token(token.clone())
             .unwrap_or_else(|_| self.client.without_token())
     }
 
-    /// Its seal status, asked once.
+    /// Returns the seal status, without retries.
     pub async fn status(&self) -> Result<SealStatus, Error> {
         let client = self
             .client
@@ -251,7 +253,7 @@ impl ServerNode {
         client.seal_status().await
     }
 
-    /// Its health, asked once on the plain-text listener.
+    /// Checks health on the plaintext listener, without retries.
     pub async fn health(&self, service: &str) -> Result<Health, Error> {
         self.plain
             .with_retry_window(Duration::ZERO)
@@ -259,7 +261,7 @@ impl ServerNode {
             .await
     }
 
-    /// Waits for a health.
+    /// Waits until `service` reports the `wanted` health.
     pub async fn wait_health(&self, service: &str, wanted: Health) -> Outcome<()> {
         let what = format!("{}: health {service:?} is {wanted:?}", self.name);
         until(&what, SOON, async || match self.health(service).await {
@@ -270,7 +272,7 @@ impl ServerNode {
         .await
     }
 
-    /// Gives it shares until it is open, and waits until it serves.
+    /// Submits shares until the node is unsealed, then waits until it is ready.
     pub async fn unseal(&self, shares: &[Vec<u8>]) -> Outcome<()> {
         let name = &self.name;
         until(&format!("{name} is unsealed"), SOON, async || {
@@ -284,7 +286,7 @@ impl ServerNode {
                     return Ok(());
                 }
             }
-            // A node that joins by its shares opens a little later.
+            // A node that joins with its shares unseals slightly later.
             let status = self.status().await.map_err(|error| error.to_string())?;
             match status.sealed {
                 false => Ok(()),
@@ -296,14 +298,14 @@ impl ServerNode {
         self.wait_health("tenure.ready", Health::Serving).await
     }
 
-    /// Whether this node refuses the token for good. A node that can't answer is asked again.
+    /// Checks that this node rejects the token as invalid. Retries while the node is unavailable.
     pub async fn refuses(&self, token: &Secret) -> Outcome<()> {
         let client = self.client_of(token);
         until(
-            &format!("{} says whether a token is good", self.name),
+            &format!("{} accepts or rejects the token", self.name),
             SOON,
             async || match client.lookup_self().await {
-                Ok(_) => Ok(Err(format!("{} accepts a token that is over", self.name))),
+                Ok(_) => Ok(Err(format!("{} accepts an expired or revoked token", self.name))),
                 Err(error) if refused_token(&error) => Ok(Ok(())),
                 Err(error) => Err(error.to_string()),
             },
@@ -311,19 +313,19 @@ impl ServerNode {
         .await?
     }
 
-    /// Whether this node accepts the token.
+    /// Checks that this node accepts the token.
     pub async fn accepts(&self, token: &Secret) -> Outcome<()> {
         match self.client_of(token).lookup_self().await {
             Ok(_) => Ok(()),
             Err(error) => Err(format!(
-                "{} doesn't accept a good token: {error}",
+                "{} does not accept a valid token: {error}",
                 self.name
             )),
         }
     }
 }
 
-/// Whether the server said that there is no such token.
+/// Returns whether the error means that the token is invalid or unknown.
 pub fn refused_token(error: &Error) -> bool {
     matches!(error.code(), Code::Unauthenticated | Code::NotFound)
         && matches!(

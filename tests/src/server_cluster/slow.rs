@@ -38,7 +38,7 @@ pub struct Link {
 #[derive(Default)]
 struct Shaper {
     link: Link,
-    /// Until when the outgoing and the incoming direction are busy.
+    /// The times until which the outgoing and incoming directions are busy.
     busy_until: [Option<Instant>; 2],
 }
 

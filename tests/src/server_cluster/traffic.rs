@@ -1,5 +1,5 @@
-//! Clients at work: they make tokens, renew some, revoke some, through all nodes they know,
-//! and note what they were told. Afterwards every node must agree with the notes.
+//! Background load for a cluster. Clients create, renew and revoke tokens through all nodes and
+//! record the outcomes. Afterwards, every node must agree with that record.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,22 +13,22 @@ use tokio::time::sleep;
 use super::node::refused_token;
 use super::{Outcome, SOON, ServerCluster, in_parallel, until};
 
-/// Wait after a call that failed.
+/// The delay after a failed call.
 const PAUSE: Duration = Duration::from_millis(5);
 const HOUR: Duration = Duration::from_secs(3600);
-/// Calls under way at once while notes are checked.
+/// Number of concurrent lookups during verification.
 const CHECKERS: usize = 16;
 
-/// What clients were told.
+/// The outcomes that clients observed.
 #[derive(Default)]
 pub struct Notes {
-    /// Tokens that were acknowledged and not revoked.
+    /// Tokens whose creation was acknowledged and that were not revoked.
     pub live: Vec<Secret>,
     /// Tokens whose revocation was acknowledged.
     pub revoked: Vec<Secret>,
-    /// Calls whose outcome the client was not told.
+    /// Number of calls with an unknown outcome.
     pub unknown: u64,
-    /// What must not have happened.
+    /// Consistency violations that clients observed.
     pub violations: Vec<String>,
 }
 
@@ -40,7 +40,7 @@ impl Notes {
         self.violations.extend(other.violations);
     }
 
-    /// Checks every note on every node of `nodes`.
+    /// Checks every recorded token on each of `nodes`.
     pub async fn verify(&self, cluster: &ServerCluster, nodes: &[usize]) -> Outcome<()> {
         if let Some(first) = self.violations.first() {
             return Err(format!(
@@ -67,7 +67,7 @@ impl Notes {
     }
 }
 
-// A loop of its own: the future of an `async` closure that borrows isn't known to be `Send`.
+// Cannot use `until`, because the future of a borrowing `async` closure is not known to be `Send`.
 async fn check(root: &Client, token: &Secret, good: bool) -> Outcome<()> {
     let end = Instant::now() + SOON;
     loop {
@@ -81,14 +81,14 @@ async fn check(root: &Client, token: &Secret, good: bool) -> Outcome<()> {
                 return Err("lost a token that was acknowledged".to_owned());
             }
             (Err(error), _) if Instant::now() >= end => {
-                return Err(format!("doesn't say whether a token is good: {error}"));
+                return Err(format!("token lookup keeps failing: {error}"));
             }
             (Err(_), _) => sleep(PAUSE).await,
         }
     }
 }
 
-/// Running clients.
+/// A running background load.
 pub struct Traffic {
     stop: Arc<AtomicBool>,
     acked: Arc<AtomicU64>,
@@ -97,7 +97,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Starts `writers` clients over the nodes of `indexes`; each begins at another one.
+    /// Starts `writers` clients on the nodes in `indexes`. Each client starts at a different node.
     pub fn start(cluster: &ServerCluster, indexes: &[usize], writers: usize) -> Outcome<Self> {
         Self::paced(cluster, indexes, writers, Duration::ZERO)
     }
@@ -116,8 +116,8 @@ impl Traffic {
         for number in 0..writers {
             let mut order = indexes.to_vec();
             order.rotate_left(number % indexes.len().max(1));
-            // The writer itself goes on to the next node at once: what is measured is the
-            // cluster, not the pauses that the SDK makes between its rounds.
+            // Disable SDK retries, so that the measured gap reflects the cluster and not the SDK's
+            // backoff. The writer moves to the next node itself.
             let client = cluster.client_of(&order)?.with_retry_window(Duration::ZERO);
             let lookers: Outcome<Vec<Client>> =
                 order.iter().map(|index| cluster.root_at(*index)).collect();
@@ -158,7 +158,7 @@ impl Traffic {
         .await
     }
 
-    /// The longest time without an acknowledged write since `from`.
+    /// Returns the longest interval without an acknowledged write since `from`.
     pub fn longest_gap(&self, from: Instant) -> Duration {
         let mut times = self
             .times
@@ -175,14 +175,14 @@ impl Traffic {
         longest
     }
 
-    /// Ends the clients and gives their notes.
+    /// Stops the clients and returns their combined ledger.
     pub async fn finish(mut self) -> Outcome<Notes> {
         self.stop.store(true, Ordering::Relaxed);
         let mut notes = Notes::default();
         for task in std::mem::take(&mut self.tasks) {
             notes.merge(
                 task.await
-                    .map_err(|error| format!("a client broke: {error}"))?,
+                    .map_err(|error| format!("a client task failed: {error}"))?,
             );
         }
         Ok(notes)
@@ -218,7 +218,7 @@ impl Writer {
                 policies: vec!["default".to_owned()],
                 display_name: format!("traffic-{}-{count}", self.number),
                 ttl: prost_types::Duration::try_from(HOUR).ok(),
-                // Half of the calls may be sent again, half may not.
+                // Half of the calls have a request ID, which makes them safe to retry.
                 request_id: match count % 2 {
                     0 => String::new(),
                     _ => format!("traffic-{}-{}-{count}", std::process::id(), self.id()),
@@ -246,7 +246,7 @@ impl Writer {
         self.notes
     }
 
-    /// Tells two runs of writers of one process apart.
+    /// Returns an ID that is unique among all writers in this process.
     fn id(&self) -> String {
         format!("{:p}-{}", Arc::as_ptr(&self.stop), self.number)
     }
@@ -263,11 +263,11 @@ impl Writer {
         if error.applied() == Applied::Maybe {
             self.notes.unknown += 1;
         }
-        // The root token and the new token are good: no answer may say otherwise.
+        // Both the root token and the new token are valid, so rejecting either is a violation.
         if refused_token(error) {
             self.notes
                 .violations
-                .push(format!("{what} with a good token: {error}"));
+                .push(format!("{what} rejected a valid token: {error}"));
         }
     }
 
@@ -282,11 +282,11 @@ impl Writer {
                 return;
             }
         }
-        // At once, on another node: a standby may not answer from an old state.
+        // Check immediately on another node, because a standby must not serve stale state.
         let looker = self.looker(count);
         if looker.lookup_token(&token).await.is_ok() {
             let address = looker.addresses().next().unwrap_or_default().to_owned();
-            let text = format!("{address} shows a token whose revocation was acknowledged");
+            let text = format!("{address} returned a token whose revocation was acknowledged");
             self.notes.violations.push(text);
         }
         self.notes.revoked.push(token);
@@ -302,7 +302,7 @@ impl Writer {
                     && info.ttl.is_none_or(|ttl| ttl.seconds <= 3600)
                 {
                     let address = looker.addresses().next().unwrap_or_default().to_owned();
-                    let text = format!("{address} shows the life before an acknowledged renewal");
+                    let text = format!("{address} returned the old TTL after an acknowledged renewal");
                     self.notes.violations.push(text);
                 }
             }
@@ -311,7 +311,7 @@ impl Writer {
         self.notes.live.push(token);
     }
 
-    /// A client of one node, another one each time. It answers soon or not at all.
+    /// Returns a single-node client with a short deadline, rotating through the nodes.
     fn looker(&self, count: usize) -> Client {
         let index = (count / 6) % self.lookers.len().max(1);
         let looker = self.lookers.get(index).unwrap_or(&self.client);

@@ -1,4 +1,4 @@
-//! Waiting for a condition with a bound, for asynchronous probes.
+//! Async polling with a timeout, and bounded concurrency.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use tokio::time::{Instant, sleep};
 
 use super::Outcome;
 
-/// Bound of everything that a healthy cluster does in a second or two.
+/// The timeout for anything that takes a healthy cluster a second or two.
 pub const SOON: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
 
-/// Polls until `probe` gives a value; after `bound`, fails with the last reason it gave.
+/// Polls until `probe` succeeds. After `timeout`, fails with its last error.
 pub async fn until<T, E: Display>(
     what: &str,
     bound: Duration,
@@ -23,7 +23,7 @@ pub async fn until<T, E: Display>(
             Ok(value) => return Ok(value),
             Err(reason) if Instant::now() >= end => {
                 return Err(format!(
-                    "not within {} s: {what}: {reason}",
+                    "timed out after {} s waiting until {what}: {reason}",
                     bound.as_secs()
                 ));
             }
@@ -32,14 +32,14 @@ pub async fn until<T, E: Display>(
     }
 }
 
-/// Does something for each item, `workers` at a time, and gives the first failure.
+/// Runs `work` on each item, at most `workers` at a time, and returns the first error.
 pub async fn in_parallel<T, F>(items: Vec<T>, workers: usize, work: impl Fn(T) -> F) -> Outcome<()>
 where
     F: Future<Output = Outcome<()>> + Send + 'static,
 {
     let mut tasks = tokio::task::JoinSet::new();
     let joined = |done: Result<Outcome<()>, tokio::task::JoinError>| {
-        done.unwrap_or_else(|error| Err(format!("a task broke: {error}")))
+        done.unwrap_or_else(|error| Err(format!("a task failed: {error}")))
     };
     for item in items {
         while tasks.len() >= workers.max(1) {

@@ -1,5 +1,5 @@
-//! A service gets a user of a real database, on lease: the active server dies, the lease goes on, and with the service's
-//! token the user ends.
+//! Demonstrates dynamic PostgreSQL credentials. The lease survives the loss of the active node, and
+//! the database user is revoked with the service's token.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,10 +14,10 @@ use crate::stage::{Stage, hint, say};
 
 const ADMIN: &str = "CREATE ROLE tenure LOGIN CREATEROLE PASSWORD 'change-me'";
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
-/// The database refuses a user so soon after its token's end, or it is no demo.
+/// The demo fails if the user can still log in this long after its token is revoked.
 const REFUSED_WITHIN: Duration = Duration::from_secs(1);
 
-/// A database, and the user that a service has there.
+/// A database and the credentials leased to a service.
 pub struct Lent {
     database: Postgres,
     token: Secret,
@@ -48,20 +48,20 @@ async fn mount(client: &Client, path: &str, kind: &str) -> Outcome<()> {
     client.mount(request).await.map(drop).map_err(text)
 }
 
-/// Lends a user; `None`: there is no PostgreSQL on this machine.
+/// Issues database credentials. Returns `None` if PostgreSQL is not installed.
 pub async fn lend(
     stage: &mut Stage,
     cluster: &mut ServerCluster,
     logs: &Path,
 ) -> Outcome<Option<Lent>> {
-    stage.step("Lend a service a user of a PostgreSQL database");
+    stage.step("Issue dynamic PostgreSQL credentials to a service");
     if postgres::programs().is_none() {
-        say("skipped: PostgreSQL isn't installed here (Debian's package \"postgresql\")");
+        say("skipped: PostgreSQL is not installed (Debian package \"postgresql\")");
         return Ok(None);
     }
     let database = Postgres::start(logs)?;
     database.sql(ADMIN)?;
-    say(format!("a database runs at {}", database.address));
+    say(format!("PostgreSQL is listening on {}", database.address));
     let (admin, standby) = (cluster.client()?, cluster.standby().await?);
     mount(&admin, "database", "database").await?;
     mount(&admin, "auth/userpass", "userpass").await?;
@@ -100,28 +100,28 @@ pub async fn lend(
         password: field("password"),
     };
     if !lent.database.admits(&lent.name, &lent.password) {
-        return Err("the user can't log in".to_owned());
+        return Err("the new database user cannot log in".to_owned());
     }
     say(format!(
-        "it logs in, and is lent the user {} for 10 minutes",
+        "the service logs in and receives the database user {} with a 10-minute lease",
         lent.name
     ));
     say(format!(
-        "with the password {}, which nobody else has",
+        "its password, {}, was generated for this lease only",
         hint(&lent.password)
     ));
     Ok(Some(lent))
 }
 
 impl Lent {
-    /// The lease goes on without the server that gave it, and ends with the token.
+    /// Renews the lease after the issuing node has died, then revokes it by revoking its token.
     pub async fn end(
         self,
         stage: &mut Stage,
         cluster: &ServerCluster,
         killed: usize,
     ) -> Outcome<()> {
-        stage.step("Renew the user through another server, then end the service's token");
+        stage.step("Renew the lease through another server, then revoke the service's token");
         let others: Vec<_> = (0..cluster.nodes.len())
             .filter(|index| *index != killed)
             .collect();
@@ -130,23 +130,23 @@ impl Lent {
         let renewed = client.renew_lease(&self.lease, None).await.map_err(text)?;
         let seconds = renewed.lease_duration.map_or(0, |left| left.seconds);
         say(format!(
-            "renewed for {seconds} s, though the server that lent it is dead"
+            "renewed for {seconds} s, although the server that issued it is down"
         ));
         admin.revoke_token(&self.token).await.map_err(text)?;
         let revoked = Instant::now();
-        until("the database refuses the user", SOON, async || {
+        until("the database rejects the user", SOON, async || {
             match self.database.admits(&self.name, &self.password) {
-                true => Err("it can log in"),
+                true => Err("the user can still log in"),
                 false => Ok(()),
             }
         })
         .await?;
         let took = revoked.elapsed();
         if took > REFUSED_WITHIN {
-            return Err(format!("the database refused the user after {took:?} only"));
+            return Err(format!("revoking the database user took too long: {took:?}"));
         }
         say(format!(
-            "the database refuses the user {} ms after that",
+            "the database rejects the user {} ms after the revocation",
             took.as_millis()
         ));
         Ok(())

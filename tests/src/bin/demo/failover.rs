@@ -1,4 +1,5 @@
-//! The active server dies under load, another takes over, the dead one comes back.
+//! Demonstrates failover: the active node is killed under load, a standby takes over, and the
+//! killed node rejoins.
 
 use std::time::Instant;
 
@@ -8,13 +9,13 @@ use crate::open;
 use crate::stage::{Stage, say};
 use crate::tokens::{Tree, agree};
 
-/// Clients that write while the leader is killed.
+/// Number of clients that write while the leader is killed.
 const WRITERS: usize = 4;
 
 pub async fn kill(stage: &mut Stage, cluster: &mut ServerCluster, tree: &Tree) -> Outcome<usize> {
     let active = cluster.wait_active().await?;
     stage.step(&format!(
-        "Kill server {}, the active one, under load",
+        "Kill server {}, the active node, under load",
         active + 1
     ));
     let others: Vec<usize> = (0..cluster.nodes.len())
@@ -26,20 +27,20 @@ pub async fn kill(stage: &mut Stage, cluster: &mut ServerCluster, tree: &Tree) -
     cluster.node_mut(active)?.kill();
     let before = traffic.acked();
     say(format!(
-        "{WRITERS} clients write through the two others; kill -9 after {before} writes"
+        "{WRITERS} clients are writing through the standbys; kill -9 after {before} writes"
     ));
     let next = cluster.wait_active_but(&[active]).await?;
     traffic.wait_acked(200).await?;
     let gap = traffic.longest_gap(killed);
     let notes = traffic.finish().await?;
     say(format!(
-        "server {} took over; the gap between two writes was {} ms",
+        "server {} took over; the longest gap between writes was {} ms",
         next + 1,
         gap.as_millis()
     ));
     notes.verify(cluster, &others).await?;
     say(format!(
-        "{} tokens that clients were promised are all there, {} revoked ones all refused",
+        "all {} acknowledged tokens are still valid, and all {} revoked tokens are rejected",
         notes.live.len(),
         notes.revoked.len()
     ));
@@ -65,11 +66,11 @@ pub async fn rejoin(
         .await
         .map_err(|error| error.to_string())?;
     if !status.sealed {
-        return Err("the restarted server isn't sealed".to_owned());
+        return Err("the restarted server is not sealed".to_owned());
     }
-    say("it comes back sealed: its key was in memory alone");
+    say("it starts sealed, because its keys were only in memory");
     let progress = open(cluster, keys, killed).await?;
-    say(format!("{progress}, and it is open"));
+    say(format!("{progress}: unsealed"));
     cluster.wait_complete().await?;
     agree(cluster, tree).await?;
     let index = cluster
@@ -78,7 +79,7 @@ pub async fn rejoin(
         .state
         .map_or(0, |state| state.applied_index);
     say(format!(
-        "it has caught up (log entry {index}) and agrees with the others on every token"
+        "it has caught up to log entry {index} and agrees with the other servers on every token"
     ));
     Ok(())
 }

@@ -1,6 +1,5 @@
-//! `make demo`: what Tenure does, shown on three real processes of the program, in a folder
-//! that is gone afterwards. Every line that claims something has checked it first; the exit
-//! code is 0 only if all of it was true.
+//! `make demo`: a tour of Tenure on three real server processes, in a temporary directory. The demo
+//! verifies each claim before printing it, and exits with 0 only if every check passes.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod database;
@@ -27,9 +26,9 @@ async fn show() -> Outcome<()> {
         steps: 0,
     };
     let folder = tempfile::Builder::new().prefix("tenure-demo-").tempdir();
-    let folder = folder.map_err(|error| format!("a temporary folder: {error}"))?;
-    println!("Tenure hands out tokens that end on time, from servers that outlive each other.");
-    println!("This shows it on three servers on this machine, with TLS and real disks.");
+    let folder = folder.map_err(|error| format!("failed to create a temporary directory: {error}"))?;
+    println!("Tenure issues tokens and secrets that expire on time, even when a server fails.");
+    println!("This demo runs three servers on this machine, with TLS and on-disk storage.");
 
     stage.step("Start three servers");
     let options = ServerOptions {
@@ -40,7 +39,7 @@ async fn show() -> Outcome<()> {
         ServerCluster::spawn(folder.path(), &folder.path().join("logs"), options).await?;
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
         let (url, pid) = (node.url(), node.process()?.pid());
-        say(format!("server {} is process {pid} at {url}", index + 1));
+        say(format!("server {}: PID {pid}, listening on {url}", index + 1));
     }
     say(format!(
         "data, logs and certificates: {}",
@@ -66,29 +65,29 @@ async fn show() -> Outcome<()> {
     let path = folder.path().to_owned();
     folder
         .close()
-        .map_err(|error| format!("delete {}: {error}", path.display()))?;
-    say("the servers have stopped (exit code 0 each) and their data is deleted");
+        .map_err(|error| format!("failed to delete {}: {error}", path.display()))?;
+    say("all servers exited with code 0, and their data was deleted");
     println!(
-        "\nAll of it was checked. It took {:.1} s.",
+        "\nAll checks passed in {:.1} s.",
         stage.began.elapsed().as_secs_f64()
     );
     Ok(())
 }
 
 async fn init(stage: &mut Stage, cluster: &mut ServerCluster) -> Outcome<Keys> {
-    stage.step("Make the key, split in five");
+    stage.step("Initialize the cluster with five key shares");
     let early = cluster.node(0)?.client_of(&Secret::new("hvs.none"));
     let early = early.with_retry_window(Duration::ZERO).lookup_self().await;
     match early {
         Err(error) => say(format!(
-            "before it, a server serves nothing: {}",
+            "before initialization, requests fail: {}",
             error.message()
         )),
-        Ok(_) => return Err("a server without a key answered a lookup".to_owned()),
+        Ok(_) => return Err("an uninitialized server served a token lookup".to_owned()),
     }
     let keys = cluster.init(5, 3).await?;
-    say("all data will be encrypted under a key that no server stores: it is split in 5");
-    say("shares for 5 people, and any 3 of them open a server. Shown once, never again:");
+    say("data is encrypted under a root key that no server stores. It is split into 5 shares,");
+    say("and any 3 of them unseal a server. The shares are shown only once:");
     for (index, share) in keys.shares.iter().enumerate() {
         let start: String = share
             .iter()
@@ -96,45 +95,45 @@ async fn init(stage: &mut Stage, cluster: &mut ServerCluster) -> Outcome<Keys> {
             .map(|byte| format!("{byte:02x}"))
             .collect();
         say(format!(
-            "  share {} is {start}… ({} bytes)",
+            "  share {}: {start}… ({} bytes)",
             index + 1,
             share.len()
         ));
     }
     say(format!(
-        "  the first token, \"root\", is {}",
+        "  initial root token: {}",
         hint(keys.root.expose())
     ));
     Ok(keys)
 }
 
 async fn unseal(stage: &mut Stage, cluster: &mut ServerCluster, keys: &Keys) -> Outcome<()> {
-    stage.step("Open each server with three shares");
+    stage.step("Unseal each server with three shares");
     for index in 0..cluster.nodes.len() {
         let progress = open(cluster, keys, index).await?;
         let how = if index == 0 {
-            "is open"
+            "unsealed"
         } else {
-            "has joined and is open"
+            "joined the cluster and unsealed"
         };
-        say(format!("server {}: {progress}, and it {how}", index + 1));
+        say(format!("server {}: {progress}; {how}", index + 1));
     }
     let active = cluster.wait_active().await?;
     cluster.wait_complete().await?;
     say(format!(
-        "server {} is active; the others are standbys: they hold the same data,",
+        "server {} is active. The others are standbys, which replicate the data,",
         active + 1
     ));
-    say("answer reads themselves and pass writes on. A majority must store each write.");
+    say("serve reads and forward writes. A write commits once a majority has stored it.");
     Ok(())
 }
 
-/// Gives a server shares one by one; what it said to each.
+/// Submits shares to a server one at a time, and returns a description of the progress.
 async fn open(cluster: &ServerCluster, keys: &Keys, index: usize) -> Outcome<String> {
     let node = cluster.node(index)?;
-    // A new server must have found the cluster before it can take shares.
+    // A new server must find the cluster before it can accept shares.
     let threshold = until(
-        "the server knows how many shares it needs",
+        "the server reports its unseal threshold",
         SOON,
         async || {
             let status = node.status().await.map_err(|error| error.to_string())?;
@@ -147,20 +146,20 @@ async fn open(cluster: &ServerCluster, keys: &Keys, index: usize) -> Outcome<Str
     );
     let threshold = threshold.await?;
     let mut said = Vec::new();
-    // Any three: another choice on each server.
+    // Any three shares work, so use a different set on each server.
     for number in (0..keys.threshold).map(|step| (index + 2 * step) % keys.shares.len()) {
         let share = keys.shares.get(number).ok_or("too few shares")?;
         let status = node.client().unseal(share).await;
         let status = status.map_err(|error| {
             format!(
-                "server {} refused a share: {error}\n{}",
+                "server {} rejected a share: {error}\n{}",
                 index + 1,
                 node.log_tail()
             )
         })?;
         said.push(match status.sealed {
-            true => format!("share {}: {} of {threshold}", number + 1, status.progress),
-            false => format!("share {}: enough", number + 1),
+            true => format!("share {} ({} of {threshold})", number + 1, status.progress),
+            false => format!("share {} (threshold reached)", number + 1),
         });
         if !status.sealed {
             node.wait_health("tenure.ready", tenure_client::Health::Serving)
@@ -181,12 +180,12 @@ async fn stop(cluster: &mut ServerCluster) -> Outcome<()> {
     }
     for node in &mut cluster.nodes {
         let name = node.name.clone();
-        let end = until(&format!("{name} ends"), SOON, async || {
-            node.process()?.exited().ok_or_else(|| "it runs".to_owned())
+        let end = until(&format!("{name} exits"), SOON, async || {
+            node.process()?.exited().ok_or_else(|| "still running".to_owned())
         })
         .await?;
         if !end.success() {
-            return Err(format!("{name} ended with {end}"));
+            return Err(format!("{name} exited with {end}"));
         }
     }
     Ok(())

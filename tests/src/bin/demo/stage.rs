@@ -1,4 +1,4 @@
-//! How a demo runs and speaks: numbered steps, short lines, no secret.
+//! Runs a demo and prints its output as numbered steps, with secrets truncated.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -6,34 +6,34 @@ use std::time::{Duration, Instant};
 use tenure_tests::server_cluster::Outcome;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The whole demo must be over by then.
+/// The time limit for the whole demo.
 const BOUND: Duration = Duration::from_secs(120);
-/// Ctrl-C.
+/// The conventional exit code after Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
-/// Runs a demo until it is over, takes too long, or is interrupted.
+/// Runs a demo until it finishes, times out or is interrupted.
 pub fn run(show: impl Future<Output = Outcome<()>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return failed(&format!("no threads: {error}")),
+        Err(error) => return failed(&format!("failed to start the async runtime: {error}")),
     };
-    // The folder and the processes end with what `show` holds, however it ends.
+    // Dropping the demo's future kills its processes and deletes its directory, on every exit path.
     runtime.block_on(async {
         let (mut interrupt, mut end) = match (
             signal(SignalKind::interrupt()),
             signal(SignalKind::terminate()),
         ) {
             (Ok(interrupt), Ok(end)) => (interrupt, end),
-            (Err(error), _) | (_, Err(error)) => return failed(&format!("signals: {error}")),
+            (Err(error), _) | (_, Err(error)) => return failed(&format!("failed to install signal handlers: {error}")),
         };
         tokio::select! {
             shown = tokio::time::timeout(BOUND, show) => match shown {
                 Ok(Ok(())) => ExitCode::SUCCESS,
                 Ok(Err(reason)) => failed(&reason),
-                Err(_) => failed(&format!("it took longer than {} s", BOUND.as_secs())),
+                Err(_) => failed(&format!("timed out after {} s", BOUND.as_secs())),
             },
             _ = interrupt.recv() => interrupted(),
             _ = end.recv() => interrupted(),
@@ -47,11 +47,11 @@ fn failed(reason: &str) -> ExitCode {
 }
 
 fn interrupted() -> ExitCode {
-    eprintln!("\nInterrupted: all processes are stopped and their data is deleted.");
+    eprintln!("\nInterrupted. All processes were stopped and their data was deleted.");
     ExitCode::from(INTERRUPTED)
 }
 
-/// Numbers the steps and shows the time of each.
+/// Numbers the steps and prints the elapsed time at each.
 pub struct Stage {
     pub began: Instant,
     pub steps: u32,
@@ -69,7 +69,7 @@ pub fn say(text: impl AsRef<str>) {
     println!("    {}", text.as_ref());
 }
 
-/// The first characters of a secret: enough to tell two apart, too few to use.
+/// Returns a prefix of a secret that is long enough to distinguish it but too short to use.
 pub fn hint(secret: &str) -> String {
     format!("{}…", secret.chars().take(8).collect::<String>())
 }

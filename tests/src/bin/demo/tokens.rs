@@ -1,4 +1,4 @@
-//! Tokens: a tree of them, a renewal, an expiry (of a lease, too), a revocation.
+//! Demonstrates a token tree, renewal, token and lease expiry, and revocation.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use tonic::Code;
 
 use crate::stage::{Stage, hint, say};
 
-/// The token that is left to expire lives so long.
+/// The TTL of the token and the lease that are left to expire.
 const SHORT_SECONDS: i64 = 2;
 
 /// A small tree of tokens.
@@ -23,7 +23,7 @@ impl Tree {
         let standby = cluster.standby().await?;
         write_policy(stage, cluster).await?;
         stage.step(&format!(
-            "Make a small tree of tokens, through server {}, a standby",
+            "Create a token tree through server {}, a standby",
             standby + 1
         ));
         let node = cluster.node(standby)?;
@@ -50,28 +50,28 @@ impl Tree {
                 node.accepts(token).await?;
             }
         }
-        say("every server accepts each of them at once");
+        say("every server accepts each token immediately");
         Ok(tree)
     }
 
     pub fn get(&self, name: &str) -> Outcome<&Secret> {
         self.tokens
             .get(name)
-            .ok_or_else(|| format!("there is no token {name}"))
+            .ok_or_else(|| format!("unknown token {name}"))
     }
 }
 
-/// What the tree's tokens may do, beside what every token may do with itself.
+/// The policy of the tree's tokens, in addition to `default`.
 const POLICY: &str = r#"path "auth/token/create" { capabilities = ["update"] }"#;
 
 async fn write_policy(stage: &mut Stage, cluster: &ServerCluster) -> Outcome<()> {
     stage.step("Write a policy");
     let client = cluster.client()?;
     let written = client.write_policy("builder", POLICY).await;
-    written.map_err(|error| format!("write a policy: {error}"))?;
-    say(format!("\"builder\" is {POLICY}"));
-    say("whoever has it may make tokens with no more policies than its own; what no policy");
-    say("grants is denied");
+    written.map_err(|error| format!("failed to write the policy: {error}"))?;
+    say(format!("policy \"builder\": {POLICY}"));
+    say("a token with this policy can create child tokens with a subset of its own policies;");
+    say("anything that no policy grants is denied");
     Ok(())
 }
 
@@ -85,7 +85,7 @@ async fn create(client: &Client, name: &str, seconds: i64) -> Outcome<Auth> {
     client
         .create_token(request)
         .await
-        .map_err(|error| format!("make the token {name}: {error}"))
+        .map_err(|error| format!("failed to create token {name}: {error}"))
 }
 
 async fn left(node: &ServerNode, token: &Secret) -> Outcome<i64> {
@@ -108,20 +108,20 @@ pub async fn renew(stage: &mut Stage, cluster: &mut ServerCluster, tree: &Tree) 
         .client_of(build)
         .renew_self(Some(longer))
         .await;
-    renewed.map_err(|error| format!("renew: {error}"))?;
+    renewed.map_err(|error| format!("failed to renew the token: {error}"))?;
     say(format!(
-        "\"build\" had {before} s left, and asks server {} for an hour",
+        "\"build\" has {before} s left, and is renewed for an hour through server {}",
         active + 1
     ));
     for (index, node) in cluster.nodes.iter().enumerate() {
         let now = left(node, build).await?;
         if !(3500..=3600).contains(&now) {
             return Err(format!(
-                "server {} shows {now} s after the renewal",
+                "server {} reports a TTL of {now} s after the renewal",
                 index + 1
             ));
         }
-        say(format!("server {} shows {now} s left", index + 1));
+        say(format!("server {} reports a TTL of {now} s", index + 1));
     }
     Ok(())
 }
@@ -137,11 +137,11 @@ pub async fn expire(stage: &mut Stage, cluster: &ServerCluster) -> Outcome<()> {
         node.accepts(&token).await?;
     }
     say(format!(
-        "a token of {SHORT_SECONDS} s: every server accepts it"
+        "created a token with a TTL of {SHORT_SECONDS} s; every server accepts it"
     ));
     let life = Duration::from_secs(SHORT_SECONDS.unsigned_abs());
     for (index, node) in cluster.nodes.iter().enumerate() {
-        until("an expired token is refused", SOON, async || {
+        until("the expired token is rejected", SOON, async || {
             match node.accepts(&token).await {
                 Ok(()) => Err("it is still accepted".to_owned()),
                 Err(_) => Ok(()),
@@ -149,19 +149,19 @@ pub async fn expire(stage: &mut Stage, cluster: &ServerCluster) -> Outcome<()> {
         })
         .await?;
         if asked.elapsed() < life {
-            return Err(format!("server {} ended a token early", index + 1));
+            return Err(format!("server {} expired a token early", index + 1));
         }
         node.refuses(&token).await?;
     }
     let late = made.elapsed().saturating_sub(life);
     say(format!(
-        "all three refuse it {} ms after its time, and not before",
+        "all three servers reject it within {} ms of its expiry, and none before",
         late.as_millis()
     ));
     expire_lease(cluster).await
 }
 
-/// A client's own secret on lease: shown to its owner until it ends, and to nobody after.
+/// Shows that a leased secret is readable until it expires, and not afterwards.
 async fn expire_lease(cluster: &ServerCluster) -> Outcome<()> {
     let client = cluster.client()?;
     let asked = Instant::now();
@@ -176,55 +176,55 @@ async fn expire_lease(cluster: &ServerCluster) -> Outcome<()> {
             ..Default::default()
         })
         .await
-        .map_err(|error| format!("grant: {error}"))?;
+        .map_err(|error| format!("failed to grant a lease: {error}"))?;
     let id = granted.lease_id;
     for node in &cluster.nodes {
         let shown = node.client_of(&cluster.root()).lookup_lease(&id).await;
-        let shown = shown.map_err(|error| format!("looking up the lease: {error}"))?;
+        let shown = shown.map_err(|error| format!("failed to look up the lease: {error}"))?;
         if shown.payload.as_deref() != Some(b"a password of the demo".as_slice()) {
-            return Err("a server shows another payload".to_owned());
+            return Err("a server returned the wrong payload".to_owned());
         }
     }
     say(format!(
-        "a secret on lease for {SHORT_SECONDS} s, under db/prod/reader: every server shows it"
+        "leased a secret for {SHORT_SECONDS} s under db/prod/reader; every server returns it"
     ));
     for node in &cluster.nodes {
         let client = node.client_of(&cluster.root());
-        until("an expired lease is gone", SOON, async || {
+        until("the expired lease is gone", SOON, async || {
             match client.lookup_lease(&id).await {
-                Ok(_) => Err("it is still shown".to_owned()),
+                Ok(_) => Err("it is still returned".to_owned()),
                 Err(error) if error.code() == Code::NotFound => Ok(()),
                 Err(error) => Err(error.to_string()),
             }
         })
         .await?;
         if asked.elapsed() < Duration::from_secs(SHORT_SECONDS.unsigned_abs()) {
-            return Err("a lease ended early".to_owned());
+            return Err("a lease expired early".to_owned());
         }
     }
-    say("all three forget it when its time is over, and not before");
+    say("all three servers stop returning it when it expires, and none before");
     Ok(())
 }
 
 pub async fn revoke(stage: &mut Stage, cluster: &ServerCluster, tree: &Tree) -> Outcome<()> {
-    stage.step("Revoke a parent, and its children with it");
+    stage.step("Revoke a token and its children");
     let began = Instant::now();
     let client = cluster.client()?;
     client
         .revoke_token(tree.get("build")?)
         .await
-        .map_err(|error| format!("revoke: {error}"))?;
+        .map_err(|error| format!("failed to revoke the token: {error}"))?;
     say(format!(
-        "\"build\" is revoked, in {} ms",
+        "revoked \"build\" in {} ms",
         began.elapsed().as_millis()
     ));
     agree(cluster, tree).await?;
-    say("every server refuses \"build\" and its child \"job\";");
-    say("every server still accepts \"team\" and \"deploy\", which are not below it");
+    say("every server rejects \"build\" and its child \"job\",");
+    say("and still accepts its parent \"team\" and its sibling \"deploy\"");
     Ok(())
 }
 
-/// Every server that runs sees the tree without its revoked branch.
+/// Checks that every server rejects the revoked branch and accepts the rest of the tree.
 pub async fn agree(cluster: &ServerCluster, tree: &Tree) -> Outcome<()> {
     for node in &cluster.nodes {
         for name in ["build", "job"] {

@@ -1,4 +1,4 @@
-//! Requests as `curl` sends them: one connection each.
+//! A minimal HTTP client that, like `curl`, opens one connection per request.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -8,14 +8,14 @@ use tenure_tests::server_cluster::Outcome;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Somebody who answers.
+/// A client for the server at this address.
 pub struct Http(pub SocketAddr);
 
-/// What was answered.
+/// An HTTP response with a JSON body.
 pub struct Answer {
     status: u16,
     body: Value,
-    /// From the request to the end of the answer.
+    /// The time from sending the request to the end of the response.
     pub took: Duration,
 }
 
@@ -52,11 +52,11 @@ impl Http {
             .split(' ')
             .nth(1)
             .and_then(|status| status.parse().ok());
-        // Whatever frames the body, it is one JSON object.
+        // The body is one JSON object, so transfer framing can be ignored.
         let body = answer.find('{').zip(answer.rfind('}'));
         let body = body.and_then(|(from, to)| answer.get(from..=to));
         Ok(Answer {
-            status: status.ok_or("no answer")?,
+            status: status.ok_or("no HTTP response")?,
             body: serde_json::from_str(body.unwrap_or("null")).map_err(text)?,
             took,
         })
@@ -68,7 +68,7 @@ impl Answer {
         match self.status == status {
             true => Ok(()),
             false => Err(format!(
-                "{} and not {status}: {}",
+                "got status {}, expected {status}: {}",
                 self.status, self.body["errors"]
             )),
         }
@@ -78,6 +78,6 @@ impl Answer {
         let found = self.body.pointer(place).and_then(Value::as_str);
         found
             .map(str::to_owned)
-            .ok_or_else(|| format!("the answer has no {place}"))
+            .ok_or_else(|| format!("the response has no {place}"))
     }
 }

@@ -1,5 +1,5 @@
-//! `make demo-agent`: the tutorial of the agent, shown on a development server, an agent and a database, which are gone
-//! afterwards. Every line that claims something has checked it first; the exit code is 0 only if all of it was true.
+//! `make demo-agent`: runs the agent tutorial against a temporary dev server, agent and database.
+//! The demo verifies each claim before printing it, and exits with 0 only if every check passes.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod http;
@@ -16,7 +16,7 @@ use crate::http::Http;
 use crate::setting::Setting;
 use crate::stage::{Stage, hint, say};
 
-/// What services ask for.
+/// The path from which services request database credentials.
 const CREDENTIAL: &str = "/v1/database/creds/orders";
 
 fn main() -> ExitCode {
@@ -28,10 +28,10 @@ async fn show() -> Outcome<()> {
         began: Instant::now(),
         steps: 0,
     };
-    println!("An agent stands beside services, so that they never handle a token.");
-    println!("This shows it with a server, an agent and a PostgreSQL on this machine.");
+    println!("The Tenure agent runs next to your services, so that they never handle a token.");
+    println!("This demo runs a server, an agent and PostgreSQL on this machine.");
 
-    stage.step("Start a development server, and teach it to make database users");
+    stage.step("Start a dev server and configure the database secrets engine");
     let mut setting = Setting::start().await?;
     say(format!("server: http://{}", setting.server));
     say(format!("database: {}", setting.database.address));
@@ -40,7 +40,7 @@ async fn show() -> Outcome<()> {
     setting.config()?.lines().for_each(say);
     setting.start_agent().await?;
     say("");
-    say("it has logged in, and says so:");
+    say("the agent has logged in:");
     for line in setting
         .log()?
         .lines()
@@ -49,37 +49,37 @@ async fn show() -> Outcome<()> {
         say(line);
     }
 
-    stage.step("A service asks the agent for a database user, without a token");
+    stage.step("A service requests database credentials from the agent, without a token");
     let service = Http(setting.agent);
     let first = service.get(CREDENTIAL, "").await?;
     first.must_be(200)?;
     let (name, password) = (first.text("/data/username")?, first.text("/data/password")?);
     if !setting.database.admits(&name, &password) {
-        return Err("the user can't log in".to_owned());
+        return Err("the new database user cannot log in".to_owned());
     }
     say(format!("$ curl http://{}{CREDENTIAL}", setting.agent));
     say(format!("  lease_id  {}", first.text("/lease_id")?));
     say(format!("  username  {name}"));
     say(format!("  password  {}", hint(&password)));
     say(format!(
-        "the database lets it in; the answer took {:.1} ms",
+        "the credentials work; the request took {:.1} ms",
         first.took.as_secs_f64() * 1_000.0
     ));
 
-    stage.step("Another service asks for the same");
+    stage.step("A second service makes the same request");
     let again = service.get(CREDENTIAL, "").await?;
     same(&first, &again, "/lease_id")?;
     let users = setting.database.users()?.len();
     if users != 1 {
-        return Err(format!("there are {users} users"));
+        return Err(format!("expected one database user, found {users}"));
     }
-    say("it gets the same user: the agent has kept the answer, and renews its lease");
+    say("it gets the same user, because the agent cached the response and renews its lease");
     say(format!(
-        "the server wasn't asked: {:.1} ms",
+        "the cached response took {:.1} ms",
         again.took.as_secs_f64() * 1_000.0
     ));
 
-    stage.step("A person logs in through the agent, and makes a token, twice");
+    stage.step("A user logs in through the agent and sends the same token request twice");
     let proof = r#"{"password":"pAssw0rd"}"#;
     let login = service
         .post("/v1/auth/userpass/login/student", "", proof)
@@ -96,11 +96,11 @@ async fn show() -> Outcome<()> {
     same(&token, &twin, "/auth/client_token")?;
     let made = token.text("/auth/client_token")?;
     say(format!(
-        "both times it is {}, which the agent keeps alive",
+        "both requests return {}, which the agent keeps renewed",
         hint(&made)
     ));
 
-    stage.step("The token is revoked through the agent");
+    stage.step("Revoke the token through the agent");
     let revoke = format!("{{\"token\":\"{made}\"}}");
     let revoked = service
         .post("/v1/auth/token/revoke", &student, &revoke)
@@ -110,9 +110,9 @@ async fn show() -> Outcome<()> {
         .post("/v1/auth/token/create", &student, r#"{"ttl":"12m"}"#)
         .await?;
     differs(&token, &other, "/auth/client_token")?;
-    say("asked for once more, it is another one: what has ended is answered no more");
+    say("the same request now returns a new token, because the revoked one was evicted");
 
-    stage.step("The database user is ended at the server, where the agent isn't asked");
+    stage.step("Revoke the database lease directly on the server, bypassing the agent");
     let lease = format!("{{\"lease_id\":\"{}\"}}", first.text("/lease_id")?);
     let root = setting.root()?;
     let direct = Http(setting.server);
@@ -121,18 +121,18 @@ async fn show() -> Outcome<()> {
         .await?
         .must_be(204)?;
     let ended = Instant::now();
-    until("the agent gives another user", SOON, async || {
+    until("the agent returns new credentials", SOON, async || {
         let new = service.get(CREDENTIAL, "").await?;
         new.must_be(200)?;
         differs(&first, &new, "/lease_id")
     })
     .await?;
     say(format!(
-        "the agent heard of it: after {} ms services get another user",
+        "the agent was notified, and returned new credentials after {} ms",
         ended.elapsed().as_millis()
     ));
 
-    stage.step("Somebody clears the agent's cache");
+    stage.step("Clear the agent's cache");
     let before = service.get(CREDENTIAL, "").await?;
     let cleared = service
         .post("/agent/v1/cache-clear", "", r#"{"type":"all"}"#)
@@ -140,13 +140,13 @@ async fn show() -> Outcome<()> {
     cleared.must_be(200)?;
     let after = service.get(CREDENTIAL, "").await?;
     differs(&before, &after, "/lease_id")?;
-    say("the next request goes to the server again");
+    say("the next request is forwarded to the server");
 
     stage.step("Clean up");
     setting.stop()?;
-    say("agent, server and database have stopped, and their data is deleted");
+    say("the agent, server and database have stopped, and their data was deleted");
     println!(
-        "\nAll of it was checked. It took {:.1} s.",
+        "\nAll checks passed in {:.1} s.",
         stage.began.elapsed().as_secs_f64()
     );
     Ok(())
@@ -155,13 +155,13 @@ async fn show() -> Outcome<()> {
 fn same(one: &http::Answer, other: &http::Answer, place: &str) -> Outcome<()> {
     match one.text(place)? == other.text(place)? {
         true => Ok(()),
-        false => Err(format!("{place} is another one")),
+        false => Err(format!("{place} changed unexpectedly")),
     }
 }
 
 fn differs(one: &http::Answer, other: &http::Answer, place: &str) -> Outcome<()> {
     match one.text(place)? == other.text(place)? {
-        true => Err(format!("{place} is the same")),
+        true => Err(format!("{place} did not change")),
         false => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! What the demo stands on: a development server, a database, an agent.
+//! The processes that the demo needs: a dev server, a database and an agent.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,12 +15,12 @@ use crate::http::Http;
 const ADMIN: &str = "CREATE ROLE tenure LOGIN CREATEROLE PASSWORD 'change-me'";
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
 
-/// All that runs, and where. It ends with this.
+/// The demo's processes and their addresses. Dropping it stops them.
 pub struct Setting {
     pub server: SocketAddr,
     pub agent: SocketAddr,
     pub database: Postgres,
-    /// Server and agent, in this order.
+    /// The server, then the agent.
     processes: Vec<Process>,
     folder: TempDir,
 }
@@ -33,11 +33,11 @@ impl Setting {
     pub async fn start() -> Outcome<Self> {
         if postgres::programs().is_none() {
             return Err(
-                "PostgreSQL isn't installed here (Debian's package \"postgresql\")".to_owned(),
+                "PostgreSQL is not installed (Debian package \"postgresql\")".to_owned(),
             );
         }
         let folder = tempfile::Builder::new().prefix("tenure-demo-").tempdir();
-        let folder = folder.map_err(|error| format!("a temporary folder: {error}"))?;
+        let folder = folder.map_err(|error| format!("failed to create a temporary directory: {error}"))?;
         let database = Postgres::start(&folder.path().join("logs"))?;
         database.sql(ADMIN)?;
         let mut setting = Self {
@@ -64,17 +64,17 @@ impl Setting {
         Ok(())
     }
 
-    /// The root token of the development server.
+    /// Returns the dev server's root token.
     pub fn root(&self) -> Outcome<String> {
         let token = std::fs::read_to_string(self.folder.path().join(".tenure-token"));
         let token = token.map_err(text)?.trim().to_owned();
         match token.is_empty() {
-            true => Err("it is being written".to_owned()),
+            true => Err("the token file is still empty".to_owned()),
             false => Ok(token),
         }
     }
 
-    /// Makes roles and policies, as `docs/agent.md` does by hand.
+    /// Creates the roles and policies from `docs/agent.md`.
     async fn teach(&self) -> Outcome<()> {
         let (server, root) = (Http(self.server), self.root()?);
         let url = format!(
@@ -161,7 +161,7 @@ vault {{
         )
     }
 
-    /// What the agent is told.
+    /// Returns the agent's configuration.
     pub fn config(&self) -> Outcome<String> {
         std::fs::read_to_string(self.config_file()).map_err(text)
     }
@@ -181,19 +181,19 @@ vault {{
         .map(drop)
     }
 
-    /// What the agent has logged.
+    /// Returns the agent's log.
     pub fn log(&self) -> Outcome<String> {
-        let agent = self.processes.last().ok_or("no agent")?;
+        let agent = self.processes.last().ok_or("the agent has not been started")?;
         std::fs::read_to_string(agent.stderr()).map_err(text)
     }
 
-    /// Stops all, in order.
+    /// Stops the agent, the server and the database, in that order.
     pub fn stop(mut self) -> Outcome<()> {
         while let Some(mut process) = self.processes.pop() {
             process.terminate();
             let end = process.wait_exit(SOON)?;
             if !end.success() {
-                return Err(format!("{} ended with {end}", process.name()));
+                return Err(format!("{} exited with {end}", process.name()));
             }
         }
         drop(self.database);
