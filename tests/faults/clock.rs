@@ -1,4 +1,4 @@
-//! Cluster time: one node's clock is a day off, first a follower's, then the leader's.
+//! Cluster time when one node's clock is off by a day: first a follower's, then the leader's.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -7,7 +7,7 @@ use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
 const DAY_MS: i64 = 24 * 3_600_000;
-/// Cluster time may differ from the median of the clocks by so much.
+/// The allowed difference between cluster time and the median of the clocks.
 const TOLERANCE_MS: u64 = 3_000;
 const WATCHED: Duration = Duration::from_secs(3);
 
@@ -18,11 +18,11 @@ fn now_ms() -> u64 {
         .as_millis() as u64
 }
 
-/// Nodes read their own clocks between entries: they may differ by so much.
+/// The allowed difference between nodes, which use their own clocks between log entries.
 const SPREAD_MS: u64 = 200;
 
-/// Watches cluster time through every node: near true time, never backwards on a node, and
-/// the same on all of them.
+/// Checks cluster time on every node for a while. It must be close to real time, monotonic on each
+/// node, and consistent across nodes.
 fn watch(cluster: &Cluster, last: &mut [u64; 3], what: &str) {
     let end = Instant::now() + WATCHED;
     while Instant::now() < end {
@@ -32,7 +32,7 @@ fn watch(cluster: &Cluster, last: &mut [u64; 3], what: &str) {
             let off = time.abs_diff(now_ms());
             assert!(
                 off < TOLERANCE_MS,
-                "{what}: {} says {time}, off by {off} ms",
+                "{what}: {} reports {time}, off by {off} ms",
                 node.name
             );
             let newest = last.iter().max().copied().unwrap_or(0);
@@ -53,7 +53,7 @@ fn one_clock_a_day_off() {
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 2, "clock", &mut random);
     let mut last = [0; 3];
-    watch(&cluster, &mut last, "right clocks");
+    watch(&cluster, &mut last, "correct clocks");
     for days in [1, -1] {
         let offset = (days * DAY_MS).to_string();
         // A follower's clock jumps while it runs.
@@ -64,7 +64,7 @@ fn one_clock_a_day_off() {
             .unwrap();
         watch(&cluster, &mut last, &format!("a follower {days} day off"));
         cluster.nodes[follower].call("clock 0").unwrap();
-        // The leader's clock jumps: it is noticed, and the leader yields.
+        // The leader's clock jumps. It detects this and steps down.
         let leader = cluster.wait_active();
         cluster.nodes[leader]
             .call(&format!("clock {offset}"))
@@ -79,7 +79,7 @@ fn one_clock_a_day_off() {
         cluster.nodes[leader].call("clock 0").unwrap();
         load.wait_acked(20, SOON);
     }
-    // A node that starts with a wrong clock.
+    // Start a node with a wrong clock.
     let victim = (cluster.wait_active() + 1) % 3;
     cluster.kill(victim);
     let offset = (DAY_MS).to_string();
@@ -89,8 +89,7 @@ fn one_clock_a_day_off() {
     cluster.restart(victim);
     cluster.wait_caught_up();
     watch(&cluster, &mut last, "a node started a day ahead");
-    // It is the wrong one that must not lead: the others die in turn, and one of them, with
-    // its right clock, is there again before it takes over for long.
+    // Force a failover. The node with the wrong clock must not stay leader, or move cluster time.
     let leader = cluster.wait_active();
     cluster.kill(leader);
     cluster.restart(leader);

@@ -1,5 +1,5 @@
-//! kill -9 at each moment that matters: a failpoint at every persist boundary, on one node
-//! and on three, under load.
+//! Kills a node at a failpoint on every persistence boundary, under load, with one node and with
+//! three.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use tenure_tests::{Cluster, ClusterOptions, Load, Random, Scenario, eventually, 
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
 
-/// Passed by every write: met within a moment under load.
+/// Failpoints that every write passes.
 const WRITING: &[&str] = &[
     "append::before_sync",
     "append::after_sync",
@@ -16,7 +16,7 @@ const WRITING: &[&str] = &[
     "apply::before",
     "apply::after",
 ];
-/// Passed when a snapshot is built.
+/// Failpoints that building a snapshot passes.
 const SNAPSHOT: &[&str] = &[
     "snapshot::build",
     "flush::before",
@@ -25,13 +25,13 @@ const SNAPSHOT: &[&str] = &[
     "purge::before",
     "purge::after",
 ];
-/// Passed when a vote is saved.
+/// Failpoints that saving a vote passes.
 const VOTE: &[&str] = &["vote::before_sync", "vote::after_sync"];
 
 fn options(nodes: usize) -> ClusterOptions {
     ClusterOptions {
         snapshot_log_bytes: 512 << 10,
-        // Few, so that purges happen in a test's time.
+        // Retain few entries, so that purges happen during the test.
         entries_kept: 40,
         ..ClusterOptions::new(NODE, nodes)
     }
@@ -49,7 +49,7 @@ fn start(scenario: &Scenario, nodes: usize) -> Cluster {
     cluster
 }
 
-/// Waits until the armed node is dead, and that it died at the failpoint.
+/// Waits until the node exits, and checks that the failpoint killed it.
 fn wait_death(
     cluster: &mut Cluster,
     index: usize,
@@ -60,7 +60,7 @@ fn wait_death(
     while cluster.nodes[index].runs() {
         assert!(
             Instant::now() < end,
-            "{failpoint} was not met\n{}",
+            "{failpoint} was not reached\n{}",
             cluster.nodes[index].log_tail()
         );
         nudge(cluster);
@@ -69,14 +69,14 @@ fn wait_death(
     let killed = cluster.process(index).was_killed();
     assert!(
         killed,
-        "{failpoint}: died otherwise\n{}",
+        "{failpoint}: the node exited for another reason\n{}",
         cluster.nodes[index].log_tail()
     );
 }
 
 fn arm(cluster: &Cluster, index: usize, failpoint: &str, skip: u64) {
     let actions = format!("{skip}*off->panic");
-    // It may die before it answers.
+    // The node may die before it responds.
     let _ = cluster.nodes[index].call(&format!("arm {failpoint} {actions}"));
 }
 
@@ -142,7 +142,7 @@ fn killed_at_every_failpoint_three_nodes() {
         for (nth, failpoint) in WRITING.iter().chain(SNAPSHOT).enumerate() {
             load.wait_acked(20, SOON);
             let leader = cluster.wait_active();
-            // Leader and follower take turns; the next round swaps them.
+            // Alternate between the leader and a follower. The next round swaps them.
             let victim = if (nth + round) % 2 == 0 {
                 leader
             } else {
@@ -169,8 +169,8 @@ fn killed_at_every_failpoint_three_nodes() {
         }
         for failpoint in VOTE {
             load.wait_acked(20, SOON);
-            // Both followers are armed: whoever votes first, for itself or the other, dies
-            // while it saves that vote.
+            // Arm both followers. The first to vote, for itself or the other, dies while saving its
+            // vote.
             let leader = cluster.wait_active();
             for index in (0..3).filter(|&index| index != leader) {
                 arm(&cluster, index, failpoint, 0);
@@ -202,8 +202,7 @@ fn killed_at_every_failpoint_three_nodes() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// An old leader comes back with entries that no quorum took, and dies while it cuts them
-/// off its log.
+/// A former leader restarts with uncommitted entries, and dies while truncating them.
 #[test]
 fn killed_while_the_log_is_truncated() {
     let scenario = Scenario::new("killed_while_the_log_is_truncated");
@@ -215,14 +214,15 @@ fn killed_while_the_log_is_truncated() {
     let leader = cluster.wait_active();
     cluster.wait_caught_up();
     let followers: Vec<usize> = (0..3).filter(|&index| index != leader).collect();
-    // Killed, not paused: a paused process still finds in its sockets what was sent to it.
+    // Kill the followers instead of pausing them, because a paused process later reads what its
+    // sockets buffered.
     for &index in &followers {
         cluster.kill(index);
     }
     let before = cluster.nodes[leader].status().unwrap().last_log;
     let mut control = cluster.nodes[leader].connect().unwrap();
     control.send("put k/alone/1 x").unwrap();
-    eventually("the leader alone appends", SOON, || {
+    eventually("the leader appends without a quorum", SOON, || {
         let status = cluster.nodes[leader]
             .status()
             .map_err(|error| error.to_string())?;
@@ -256,17 +256,17 @@ fn killed_while_the_log_is_truncated() {
         .unwrap()
         .read("getri", "k/alone/1")
         .unwrap();
-    assert_eq!(found, None, "no quorum took it");
+    assert_eq!(found, None, "the entry was never committed");
 }
 
-/// Dies while it makes its key pair, while it founds a cluster, and while it joins one.
+/// A node dies while creating its key pair, while bootstrapping a cluster, and while joining one.
 #[test]
 fn killed_while_it_gets_its_identity() {
     let scenario = Scenario::new("killed_while_it_gets_its_identity");
     let point = "identity::before_rename";
     let mut cluster = Cluster::unstarted(&scenario, options(2));
     for index in 0..2 {
-        // Key and certificate are written at the first start.
+        // The key and the certificate are written at the first start.
         for skip in 0..2 {
             let planted = format!("{point}={skip}*off->panic");
             cluster.nodes[index]
@@ -288,7 +288,7 @@ fn killed_while_it_gets_its_identity() {
         let _ = cluster.join_with(1, &token);
         wait_death(&mut cluster, 1, point, |_| {});
         cluster.restart(1);
-        // The same node may use its token again, and gets the same id.
+        // The same node can reuse its token, and gets the same ID.
         cluster.join_with(1, &token).unwrap();
     }
     cluster.wait_voters(2);

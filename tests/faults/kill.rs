@@ -1,5 +1,5 @@
-//! kill -9 of real nodes under load: the leader, the followers, all at once; one node and
-//! three. Nothing that was acknowledged is lost, no revision goes back, no node votes twice.
+//! Kills the leader, the followers or all nodes under load, with one node and with three. No
+//! acknowledged write is lost, no revision decreases, and no node votes twice in a term.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, scale};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
 
-/// One node, killed again and again in the middle of its writes.
+/// A single node is killed repeatedly during writes.
 #[test]
 fn single_node_killed_under_load() {
     let scenario = Scenario::new("single_node_killed_under_load");
@@ -27,7 +27,7 @@ fn single_node_killed_under_load() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// The leader is killed while clients write: another takes over, and the writes go on.
+/// The leader is killed under load. Another node takes over, and writes continue.
 #[test]
 fn leader_killed_under_load() {
     let scenario = Scenario::new("leader_killed_under_load");
@@ -57,7 +57,7 @@ fn leader_killed_under_load() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// Each follower is killed in turn: no write waits for it, and it catches up afterwards.
+/// Each follower is killed in turn. Writes do not wait for it, and it catches up afterwards.
 #[test]
 fn followers_killed_under_load() {
     let scenario = Scenario::new("followers_killed_under_load");
@@ -80,7 +80,7 @@ fn followers_killed_under_load() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// All processes die at once, again and again.
+/// All nodes are killed at once, repeatedly.
 #[test]
 fn all_nodes_killed_at_once() {
     let scenario = Scenario::new("all_nodes_killed_at_once");
@@ -99,8 +99,8 @@ fn all_nodes_killed_at_once() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// The target of a hand-over dies in the middle of it: while it saves its vote for itself,
-/// or before it has caught up. Service resumes without it.
+/// The target of a leadership transfer dies while saving its own vote, or before it has caught up.
+/// Service resumes without it.
 #[test]
 fn hand_over_target_dies() {
     let scenario = Scenario::new("hand_over_target_dies");
@@ -118,7 +118,7 @@ fn hand_over_target_dies() {
             let armed = format!("arm {point} panic");
             cluster.nodes[target].call(&armed).unwrap();
         } else {
-            // Paused, it still counts as reachable, and never catches up; then it dies.
+            // A paused target still counts as reachable but never catches up. It is killed below.
             cluster.process(target).pause();
         }
         let began = Instant::now();
@@ -126,7 +126,7 @@ fn hand_over_target_dies() {
         let handing = std::thread::spawn(move || control.call(&format!("transfer {id}")));
         if voting {
             let end = cluster.process(target).wait_exit(SOON);
-            end.expect("the target never stood");
+            end.expect("the target never started an election");
             assert!(cluster.process(target).was_killed());
         } else {
             std::thread::sleep(Duration::from_millis(random.between(0, 300)));
@@ -145,7 +145,7 @@ fn hand_over_target_dies() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// A hand-over under load: nothing is lost, and the gap is short.
+/// A leadership transfer under load loses no write.
 #[test]
 fn hand_over_under_load() {
     let scenario = Scenario::new("hand_over_under_load");

@@ -1,5 +1,5 @@
-//! Linearizability: histories of clients on all nodes, while the leader is paused past its
-//! lease, killed, and handed over, go through a checker.
+//! Checks that client histories are linearizable while the leader is paused past its lease, killed,
+//! or transfers leadership.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,9 +14,9 @@ use tenure_tests::linear::{Action, Operation, linearizable};
 use tenure_tests::{CallError, Cluster, ClusterOptions, Control, Random, Scenario, scale};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
-/// A paused node holds a client up for so long.
+/// The longest that a paused node can block a client.
 const CALL_BOUND: Duration = Duration::from_millis(500);
-/// Longer than the largest election timeout of the nodes.
+/// A range of pause durations in milliseconds, all longer than the maximum election timeout.
 const PAST_ELECTION: (u64, u64) = (900, 2_200);
 const REGISTERS: u64 = 4;
 const HISTORY_OPERATIONS: u64 = 500;
@@ -32,7 +32,7 @@ struct Client {
     random: Random,
     began: Instant,
     histories: Histories,
-    /// Operations of all clients.
+    /// Number of operations recorded by all clients.
     recorded: Arc<AtomicU64>,
     seen: BTreeMap<String, u64>,
     written: u64,
@@ -71,7 +71,8 @@ impl Client {
                 }
             }
             6..=8 => {
-                // Mostly at the leader; sometimes at one that only believes it is.
+                // Write mostly to the leader, and sometimes to a node that may wrongly believe it
+                // leads.
                 let target = if self.random.below(4) == 0 {
                     any
                 } else {
@@ -85,7 +86,7 @@ impl Client {
                 let expected = self.seen.get(&key).copied();
                 let text = expected.map_or("-".to_owned(), |value| value.to_string());
                 let answer = self.call(target, &format!("cas {key} {text} {new}"));
-                // A failed comparison is a read of what was there.
+                // A failed compare-and-set is a read of the current value.
                 if let Some(Err(CallError::Conflict(found))) = &answer
                     && !found.is_empty()
                 {
@@ -114,7 +115,7 @@ impl Client {
                 self.leader = (self.leader + 1) % self.controls.len();
                 self.record(key, action, called, false);
             }
-            // Certainly not applied.
+            // Definitely not applied.
             Some(Err(CallError::Conflict(_))) => {}
             Some(Err(_)) | None => self.leader = (self.leader + 1) % self.controls.len(),
         }
@@ -139,7 +140,7 @@ impl Client {
     }
 }
 
-/// Fewer operations than this prove nothing.
+/// With fewer operations, the test would not be meaningful.
 const OPERATIONS_MIN: u64 = 2_000;
 
 struct Clients {
@@ -217,7 +218,7 @@ fn judge(histories: &Histories) -> Result<(), String> {
     Ok(())
 }
 
-/// Pauses, kills and hand-overs, while clients read and write through every node.
+/// Pauses, kills and leadership transfers happen while clients read and write through every node.
 #[test]
 fn reads_are_linearizable_under_faults() {
     let scenario = Scenario::new("reads_are_linearizable_under_faults");
@@ -272,7 +273,7 @@ fn reads_are_linearizable_under_faults() {
         let path = scenario.dir().join("history.txt");
         std::fs::write(&path, &found).unwrap();
         panic!(
-            "{} (all of it in {})",
+            "{} (full history in {})",
             found.lines().next().unwrap(),
             path.display()
         );
@@ -280,8 +281,8 @@ fn reads_are_linearizable_under_faults() {
     cluster.verify(&tenure_tests::Ledger::default()).unwrap();
 }
 
-/// The planted bug: reads of whatever the node has, without a lease and without ReadIndex.
-/// The checker must find it.
+/// Tests the checker itself. It must detect reads of local state that use neither the leader lease
+/// nor ReadIndex.
 #[test]
 fn local_reads_are_found_out() {
     let scenario = Scenario::new("local_reads_are_found_out");
@@ -303,8 +304,8 @@ fn local_reads_are_found_out() {
     panic!("the checker did not find stale local reads");
 }
 
-/// What a call that waited in a paused leader's socket is told when the leader wakes up, and
-/// the value that was written meanwhile.
+/// A resumed leader's response to a call that was queued while it was paused, with the key's values
+/// from before and during the pause.
 struct Woken {
     answer: Result<String, CallError>,
     old: u64,
@@ -316,7 +317,7 @@ fn wake_with(cluster: &mut Cluster, key: &str, round: u64, line: &str) -> Woken 
     let leader = cluster.wait_active();
     let mut control = Control::connect(cluster.nodes[leader].control, SOON).unwrap();
     control.put(key, &old.to_string()).unwrap();
-    // Everything that serves this connection is up before the pause.
+    // Make sure that the connection is fully set up before the pause.
     control.read("get", key).unwrap();
     cluster.process(leader).pause();
     let paused = Instant::now();
@@ -325,19 +326,19 @@ fn wake_with(cluster: &mut Cluster, key: &str, round: u64, line: &str) -> Woken 
         cluster.nodes[other].connect()?.put(key, &new.to_string())
     });
     println!(
-        "    another leads and has written {:?} after the pause",
+        "    the new leader committed a write {:?} after the pause",
         paused.elapsed()
     );
-    // Asked after the new write was acknowledged, while the old leader sleeps: the call
-    // waits in its socket, and is the first thing that it finds.
+    // Send this after the new write was acknowledged. It waits in the paused leader's socket, and
+    // is the first thing that the leader reads.
     control.send(line).unwrap();
     cluster.process(leader).resume();
     let answer = control.receive();
     Woken { answer, old, new }
 }
 
-/// A leader that was paused past its lease answers no read from before it slept, and its
-/// late write is refused, not acknowledged.
+/// A leader that was paused past its lease serves no stale read, and acknowledges no write that is
+/// then lost.
 #[test]
 fn a_paused_leader_is_never_stale() {
     let scenario = Scenario::new("a_paused_leader_is_never_stale");
@@ -363,13 +364,13 @@ fn a_paused_leader_is_never_stale() {
             cluster.nodes[active].connect()?.read("getri", &late)
         });
         match woken.answer {
-            // It was still applied if it went through the new leader; then it must be there.
+            // An acknowledged write must be present.
             Ok(_) => assert_eq!(found.as_deref(), Some("late"), "acknowledged and lost"),
             Err(error) if error.is_unknown() => {}
-            Err(_) => assert_eq!(found, None, "refused and applied"),
+            Err(_) => assert_eq!(found, None, "rejected but applied"),
         }
     }
-    // The planted bug: a local read of a leader that was paused is stale, and is found.
+    // As a control, a local read on the resumed leader is stale, and the checker detects it.
     for round in 0..20 {
         let woken = wake_with(&mut cluster, "p/local", round, "getlocal p/local");
         let value = woken

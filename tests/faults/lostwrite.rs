@@ -1,5 +1,5 @@
-//! The lost-write library itself: what was synced survives, nothing else does. Every power
-//! test stands on this.
+//! Tests the `lostwrite` library itself, on which all power loss tests depend. Only synced data
+//! must survive.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Seek, SeekFrom, Write};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use tenure_tests::lostwrite::{Disk, cut_power, preload};
 use tenure_tests::{Random, Scenario};
 
-/// Runs the test function `step` of this binary again, on the library.
+/// Runs the test function `step` in a child process with the library preloaded.
 fn on_library(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, PathBuf) {
     let (root, mirror) = (scenario.dir().join("root"), scenario.dir().join("mirror"));
     let mut command = tenure_tests::command(std::env::current_exe().expect("own path"));
@@ -27,7 +27,7 @@ fn on_library(scenario: &Scenario, step: &str, disk: &Disk) -> (PathBuf, PathBuf
     (root, mirror)
 }
 
-/// The folder to work in, when this process is the one on the library.
+/// Returns the working directory if this is the preloaded child process.
 fn inside() -> Option<PathBuf> {
     let seed = std::env::var("LOSTWRITE_STEP_SEED").ok();
     seed.and_then(|_| std::env::var("LOSTWRITE_ROOT").ok())
@@ -47,21 +47,21 @@ fn durable(path: &Path, text: &str) {
 #[test]
 fn step_names_and_bytes() {
     let Some(root) = inside() else { return };
-    // Content: only what was synced.
+    // Only synced content survives.
     durable(&root.join("a"), "hello");
     let mut a = OpenOptions::new()
         .append(true)
         .open(root.join("a"))
         .unwrap();
     a.write_all(b" world").unwrap();
-    // A new file, never synced.
+    // A new file that is never synced.
     fs::write(root.join("never"), "x").unwrap();
-    // A copied descriptor is the same file.
+    // A duplicated descriptor refers to the same file.
     let b = File::create(root.join("b")).unwrap();
     let mut copy = b.try_clone().unwrap();
     copy.write_all(b"copied").unwrap();
     b.sync_data().unwrap();
-    // Overwritten in the middle, shortened, and extended again.
+    // Overwrite the middle of a file, truncate it, and extend it again.
     let c = File::create(root.join("c")).unwrap();
     c.write_all_at(b"0123456789", 0).unwrap();
     c.sync_data().unwrap();
@@ -70,7 +70,7 @@ fn step_names_and_bytes() {
     c.set_len(8).unwrap();
     c.sync_data().unwrap();
     c.write_all_at(b"lost", 0).unwrap();
-    // Renames: the one whose folder was synced, and the one whose folder was not.
+    // Renames and deletions survive only if their directory is synced.
     for (name, synced) in [("kept", true), ("reverted", false)] {
         let dir = root.join(name);
         fs::create_dir(&dir).unwrap();
@@ -83,14 +83,14 @@ fn step_names_and_bytes() {
             sync_dir(&dir);
         }
     }
-    // A link, and a folder that moves with what is in it.
+    // A hard link, and a directory that is renamed with its contents.
     fs::create_dir(root.join("from")).unwrap();
     durable(&root.join("from/data"), "moved");
     fs::hard_link(root.join("from/data"), root.join("from/link")).unwrap();
     sync_dir(&root.join("from"));
     fs::rename(root.join("from"), root.join("to")).unwrap();
     sync_dir(&root);
-    // An inode number that comes back belongs to a new file.
+    // A reused inode number belongs to a new file.
     for n in 0..20 {
         let path = root.join("again");
         durable(&path, &format!("round {n}"));
@@ -124,7 +124,7 @@ fn only_what_was_synced_survives() {
     assert_eq!(
         fs::read(mirror.join("a")).unwrap(),
         b"hello",
-        "the mirror starts anew"
+        "the mirror is reset"
     );
 }
 
@@ -179,7 +179,7 @@ fn a_file_survives_as_it_was_last_synced() {
     );
 }
 
-/// The planted bug: a sync that does nothing is found.
+/// As a control, ignoring a sync must lose the file.
 #[test]
 fn a_swallowed_sync_loses_the_file() {
     let scenario = Scenario::new("a_swallowed_sync_loses_the_file");

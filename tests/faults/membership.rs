@@ -1,5 +1,5 @@
-//! Who may come in: new nodes by token, a wiped node, a removed node, and strangers with a
-//! certificate of their own on the peer port.
+//! Raft membership: joining by token, replacing a wiped node, removing a node, and rejecting
+//! non-members on the peer port.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -21,7 +21,7 @@ use tonic::Code;
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
 
-/// A fourth node joins by token while clients write, and votes.
+/// A fourth node joins with a token under load, and becomes a voter.
 #[test]
 fn a_new_node_joins_under_load() {
     let scenario = Scenario::new("a_new_node_joins_under_load");
@@ -34,7 +34,7 @@ fn a_new_node_joins_under_load() {
     cluster.join(index);
     cluster.wait_voters(4);
     load.wait_acked(50, SOON);
-    // A token is for any member, not the leader alone: a fifth joins through a follower.
+    // Any member accepts a join token, so a fifth node joins through a follower.
     let index = cluster.add("n5", "n5");
     cluster.restart(index);
     let token = cluster.mint(60_000);
@@ -48,8 +48,8 @@ fn a_new_node_joins_under_load() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// A node that lost its disk comes back under the same name: it gets a new id, and the old
-/// one is replaced, so that it can't vote under it again.
+/// A node that lost its disk rejoins under the same name. It gets a new ID that replaces the old
+/// one, so it cannot vote twice.
 #[test]
 fn a_wiped_node_replaces_its_old_id() {
     let scenario = Scenario::new("a_wiped_node_replaces_its_old_id");
@@ -74,9 +74,9 @@ fn a_wiped_node_replaces_its_old_id() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// All nodes come back with other addresses at once, which no quorum could commit: they find each
-/// other at the configured ones, by their keys. Then one moves that no configuration names: it tells
-/// the others itself.
+/// All nodes restart with new addresses, which no quorum can commit. They find each other at the
+/// configured addresses, by their keys. Then one moves to an address that no configuration lists,
+/// and announces it.
 #[test]
 fn nodes_that_move_find_each_other() {
     let scenario = Scenario::new("nodes_that_move_find_each_other");
@@ -85,7 +85,7 @@ fn nodes_that_move_find_each_other() {
     let load = Load::start(&cluster.controls(), 4, "moved", &mut random);
     load.wait_acked(50, SOON);
     cluster.kill_all();
-    // Each node is where another one was.
+    // Each node takes another node's previous address.
     let places: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.peer).collect();
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
         node.peer = places[(index + 1) % 3];
@@ -110,8 +110,7 @@ fn nodes_that_move_find_each_other() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// A used token admits only the node that used it; an expired one and a made up one admit
-/// nobody.
+/// A used join token admits only the node that used it. Expired and forged tokens admit none.
 #[test]
 fn tokens_are_for_one_node_and_a_short_time() {
     let scenario = Scenario::new("tokens_are_for_one_node_and_a_short_time");
@@ -127,7 +126,7 @@ fn tokens_are_for_one_node_and_a_short_time() {
         format!("{refused:?}").contains("the cluster refused"),
         "another key: {refused}"
     );
-    // Cluster time is what counts: wait until it has passed.
+    // Expiry is measured in cluster time, so wait for that to pass.
     let short = cluster.mint(1_500);
     let minted: u64 = cluster.nodes[0].call("time").unwrap().parse().unwrap();
     eventually("cluster time passes", SOON, || {
@@ -144,7 +143,7 @@ fn tokens_are_for_one_node_and_a_short_time() {
         "expired: {refused}"
     );
     let mut forged = cluster.mint(60_000);
-    // The token names the cluster and its keys rightly; only the secret is another.
+    // The token has the right cluster and keys, but the wrong secret.
     let middle = "tenure-join.".len() + 40;
     let other = if forged.as_bytes()[middle] == b'A' {
         "B"
@@ -166,12 +165,12 @@ fn tokens_are_for_one_node_and_a_short_time() {
         "{status:?}"
     );
     assert_eq!(cluster.nodes[second].status().unwrap().id, 0);
-    // The refusals broke nothing: a good token still works.
+    // A valid token still works after the rejections.
     cluster.join(second);
     cluster.wait_voters(3);
 }
 
-/// A removed node is a stranger: it reads nothing through the others, and disturbs no one.
+/// A removed node cannot read through the others or disrupt them.
 #[test]
 fn a_removed_node_is_a_stranger() {
     let scenario = Scenario::new("a_removed_node_is_a_stranger");
@@ -195,13 +194,13 @@ fn a_removed_node_is_a_stranger() {
         }
     });
     let term = cluster.nodes[leader].status().unwrap().term;
-    eventually("it reads nothing more", SOON, || {
+    eventually("the removed node stops serving reads", SOON, || {
         match cluster.nodes[victim].call("getri k/removed/0/0") {
             Ok(answer) => Err(format!("it read {answer}")),
             Err(_) => Ok(()),
         }
     });
-    // It would stand for election by now, if it could.
+    // By now it would have started an election if it could.
     load.wait_acked(500, SOON);
     std::thread::sleep(Duration::from_secs(2));
     let status = cluster.nodes[leader].status().unwrap();
@@ -211,11 +210,11 @@ fn a_removed_node_is_a_stranger() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// A removed node that kept its key and lost its log: neither its old join token nor a new one
-/// gives it back the id under which it may have voted.
+/// A removed node keeps its key but loses its log. Neither its old join token nor a new one gives
+/// it back the ID under which it may have voted.
 ///
-/// Planted bugs, each caught here: its join token isn't forgotten when it is removed; the next
-/// id is one above those in the membership.
+/// Fails if removal keeps the node's join token, or if new IDs are derived from the current
+/// membership.
 #[test]
 fn the_id_of_a_removed_node_is_not_given_again() {
     let scenario = Scenario::new("the_id_of_a_removed_node_is_not_given_again");
@@ -252,8 +251,8 @@ fn the_id_of_a_removed_node_is_not_given_again() {
     assert!(new > old, "it was {old} and is {new}");
 }
 
-/// A stranger with a certificate of its own, who knows the cluster id: refused on every RPC
-/// of every service but the join exchange, and there too without a token.
+/// A non-member has its own certificate and knows the cluster ID. Every peer RPC rejects it,
+/// including a join without a valid token.
 #[test]
 fn a_stranger_is_refused_on_every_peer_rpc() {
     let scenario = Scenario::new("a_stranger_is_refused_on_every_peer_rpc");
@@ -275,7 +274,7 @@ fn a_stranger_is_refused_on_every_peer_rpc() {
         plain_text_is_refused(address);
     }
     let after = cluster.nodes[0].status().unwrap();
-    assert_eq!(before.term, after.term, "a stranger's vote raised the term");
+    assert_eq!(before.term, after.term, "a non-member's vote request raised the term");
     assert_eq!(before.voters, after.voters);
     cluster.verify(&tenure_tests::Ledger::default()).unwrap();
 }
@@ -367,7 +366,7 @@ async fn strange_calls(
         "Join with a made up token",
         answer(join.join(request).await),
     ));
-    codes.push(("Join as if passed on", answer(join.join(passed_on).await)));
+    codes.push(("Join, pretending to be forwarded", answer(join.join(passed_on).await)));
     codes
 }
 
@@ -379,7 +378,7 @@ fn answer<T>(result: Result<tonic::Response<T>, tonic::Status>) -> Code {
     result.map_or_else(|status| status.code(), |_| Code::Ok)
 }
 
-/// No TLS, no answer.
+/// Checks that a plaintext connection gets no HTTP/2 response.
 fn plain_text_is_refused(address: SocketAddr) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(SOON)).unwrap();

@@ -1,4 +1,4 @@
-//! Power cuts: all nodes die, and go on from what was synced alone (see `lostwrite.c`).
+//! Power loss: all nodes die and restart with only their synced data (see `lostwrite.c`).
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use tenure_tests::{Cluster, ClusterOptions, Load, Scenario, eventually, scale};
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
 
 fn options(nodes: usize) -> ClusterOptions {
-    // A disk slow enough that a cut falls into the middle of a sync.
+    // Syncs are slow enough that power is sometimes lost during one.
     let disk = Some(Disk {
         sync_us: 2_000,
         ..Disk::default()
@@ -22,7 +22,7 @@ fn options(nodes: usize) -> ClusterOptions {
     }
 }
 
-/// From now on syncs of these paths are swallowed.
+/// Makes the disk ignore syncs of these paths, from the next start on.
 fn swallow(cluster: &mut Cluster, paths: &[&str]) {
     if let Some(disk) = &mut cluster.options.disk {
         disk.ignore_sync = paths.iter().map(|path| (*path).to_owned()).collect();
@@ -38,11 +38,11 @@ fn power_cuts(name: &str, nodes: usize, rounds: usize) {
     for round in 0..rounds {
         load.wait_acked(random.between(1, 300), SOON);
         if round % 3 == 2 {
-            // In the middle of a snapshot, too.
+            // Also lose power during a snapshot.
             let _ = cluster.nodes[random.below(nodes as u64) as usize].call("snapshot");
             std::thread::sleep(std::time::Duration::from_millis(random.below(60)));
         }
-        // Every other time disks were in the middle of writing.
+        // Simulate torn writes in every other round.
         let mut torn = random.fork();
         let lost = cluster.cut_power((round % 2 == 1).then_some(&mut torn));
         lost_bytes += lost.bytes;
@@ -67,7 +67,7 @@ fn power_cuts(name: &str, nodes: usize, rounds: usize) {
     load.wait_acked(50, SOON);
     let ledger = load.finish();
     cluster.verify(&ledger).unwrap();
-    assert!(lost_bytes > 0, "the cuts took nothing: they prove nothing");
+    assert!(lost_bytes > 0, "no data was lost, so the test proves nothing");
 }
 
 #[test]
@@ -80,14 +80,14 @@ fn power_cut_of_all_nodes() {
     power_cuts("power_cut_of_all_nodes", 3, 8 * scale());
 }
 
-/// The planted bug: syncs of the log and its marker are swallowed. The same check must find
-/// that acknowledged writes are lost.
+/// As a control, syncs of the log and its marker are ignored. The check must detect the lost
+/// writes.
 #[test]
 fn swallowed_syncs_are_found() {
     let scenario = Scenario::new("swallowed_syncs_are_found");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, options(3));
-    // From now on: the cluster itself is on disk, the writes that follow are not.
+    // The cluster's setup is on disk, but later writes will not be.
     cluster.cut_power(None);
     swallow(&mut cluster, &["log/", "marker", "state/"]);
     cluster.restart_all();
@@ -100,13 +100,13 @@ fn swallowed_syncs_are_found() {
     cluster.wait_active();
     let found = cluster
         .verify(&ledger)
-        .expect_err("the planted bug was not found");
+        .expect_err("the injected bug was not detected");
     assert!(found.contains("lost"), "{found}");
     scenario.say(format!("found: {found}"));
 }
 
-/// The log's syncs are swallowed, the marker's are not: the node itself finds that its log
-/// came back shorter, refuses to start and says so.
+/// Syncs of the log are ignored, but not those of the marker. The node detects that its log is too
+/// short, and refuses to start.
 #[test]
 fn lost_log_syncs_are_refused_at_start() {
     let scenario = Scenario::new("lost_log_syncs_are_refused_at_start");
@@ -123,7 +123,8 @@ fn lost_log_syncs_are_refused_at_start() {
     refuses_to_start(&mut cluster, 0);
 }
 
-/// An older log under a newer marker (a disk restored from a backup): refused, too.
+/// A node also refuses to start if its log was replaced with an older copy, as when a disk is
+/// restored from a backup.
 #[test]
 fn older_log_is_refused_at_start() {
     let scenario = Scenario::new("older_log_is_refused_at_start");
@@ -146,7 +147,7 @@ fn older_log_is_refused_at_start() {
     fs::remove_dir_all(&log).unwrap();
     copy_dir(&kept, &log).unwrap();
     refuses_to_start(&mut cluster, victim);
-    // The others go on, and the node comes back wiped, under a new id.
+    // The others keep serving, and the wiped node rejoins with a new ID.
     load.wait_acked(50, SOON);
     let old_id = {
         let active = cluster.wait_active();
@@ -177,7 +178,7 @@ fn refuses_to_start(cluster: &mut Cluster, index: usize) {
         .wait_exit(SOON)
         .expect("it must not run on a shorter log");
     assert_eq!(end.code(), Some(3), "{}", cluster.nodes[index].log_tail());
-    let log = eventually("the refusal is said", SOON, || {
+    let log = eventually("the error is logged", SOON, || {
         let log = cluster.nodes[index].log();
         if log.contains("start refused") {
             Ok(log)

@@ -1,5 +1,5 @@
-//! kill -9 at each step of a restore, on the leader and on a follower: every node ends with the
-//! state before or with the one that was saved, all of it, and all of them with the same.
+//! Kills the leader or a follower at each step of a restore. All nodes end up with the same
+//! complete state, either the previous or the saved one.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use tenure_tests::cluster::SOON;
 use tenure_tests::{Cluster, ClusterOptions, Scenario, eventually};
 
 const NODE: &str = env!("CARGO_BIN_EXE_raft_node");
-/// Passed while a backup is swapped in.
+/// Failpoints that swapping in a restored state passes.
 const SWAP: &[&str] = &[
     "swap::before",
     "swap::tables",
@@ -21,7 +21,7 @@ const SWAP: &[&str] = &[
 type State = BTreeMap<String, String>;
 
 fn state(cluster: &Cluster, index: usize) -> State {
-    let dumped = eventually("a node answers", SOON, || cluster.nodes[index].call("dump"));
+    let dumped = eventually("the node responds", SOON, || cluster.nodes[index].call("dump"));
     let dumped: Value = serde_json::from_str(&dumped).unwrap();
     let rows = dumped["records"].as_array().unwrap();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -31,7 +31,7 @@ fn state(cluster: &Cluster, index: usize) -> State {
 }
 
 fn put(cluster: &mut Cluster, key: &str, value: &str) {
-    eventually("a write is taken", SOON, || {
+    eventually("a write succeeds", SOON, || {
         let active = cluster.wait_active();
         cluster.nodes[active].call(&format!("put {key} {value}"))
     });
@@ -82,7 +82,7 @@ fn killed_at_each_step_of_a_restore() {
             cluster.wait_active();
             cluster.wait_caught_up();
             let now = state(&cluster, victim);
-            // The entry was committed before anyone applied it.
+            // The restore entry was committed before any node applied it.
             assert!(now == saved, "{failpoint}: not the saved state");
             assert_ne!(now, before);
             for index in 0..3 {
@@ -93,7 +93,7 @@ fn killed_at_each_step_of_a_restore() {
     }
 }
 
-/// All nodes die while pieces are staged: nothing is restored, and what was staged is cleared.
+/// The node dies while chunks are being staged. Nothing is restored, and the chunks are deleted.
 #[test]
 fn killed_while_pieces_are_staged() {
     let scenario = Scenario::new("killed_while_pieces_are_staged");
@@ -112,7 +112,7 @@ fn killed_while_pieces_are_staged() {
     cluster.restart(0);
     cluster.wait_active();
     assert_eq!(state(&cluster, 0)["k/0"], "later");
-    eventually("what was staged is cleared", SOON, || {
+    eventually("the staged chunks are deleted", SOON, || {
         match cluster.nodes[0].call("staged").as_deref() {
             Ok("0") => Ok(()),
             other => Err(format!("{other:?}")),
@@ -128,7 +128,7 @@ fn wait_death(cluster: &mut Cluster, index: usize, failpoint: &str) {
     while cluster.nodes[index].runs() {
         assert!(
             Instant::now() < end,
-            "{failpoint} was not met\n{}",
+            "{failpoint} was not reached\n{}",
             cluster.nodes[index].log_tail()
         );
         std::thread::sleep(Duration::from_millis(20));

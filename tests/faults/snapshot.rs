@@ -1,5 +1,5 @@
-//! Snapshots onto other nodes: a learner that catches up while writes go on, a follower
-//! that was away, and kills in the middle of the install.
+//! Raft snapshot transfer: to a learner under load, to a lagging follower, and with kills during
+//! the install.
 
 use std::process::ExitStatus;
 
@@ -17,7 +17,7 @@ fn unstarted(scenario: &Scenario, nodes: usize) -> Cluster {
     Cluster::unstarted(scenario, options)
 }
 
-/// Waits until the log of the active node no longer begins where it did.
+/// Writes entries and takes snapshots until the active node has purged its log well past `below`.
 fn wait_purged(cluster: &Cluster, below: u64) {
     let active = cluster.wait_active();
     eventually("a snapshot beyond the log of the others", SOON, || {
@@ -34,8 +34,8 @@ fn wait_purged(cluster: &Cluster, below: u64) {
     });
 }
 
-/// A new node joins a cluster whose log is gone from the start: it gets a snapshot while
-/// clients write, and becomes a voter.
+/// A new node joins a cluster whose log has been purged. It installs a snapshot under load and
+/// becomes a voter.
 #[test]
 fn learner_catches_up_by_snapshot_under_load() {
     let scenario = Scenario::new("learner_catches_up_by_snapshot_under_load");
@@ -66,8 +66,8 @@ fn learner_catches_up_by_snapshot_under_load() {
     cluster.verify(&ledger).unwrap();
 }
 
-/// Leaves a node behind until it has to be sent a snapshot, and waits until it dies at the
-/// failpoint. The leader may still have the log that it needs: then it is left behind again.
+/// Makes a node lag until it needs a snapshot, and waits for it to die at the failpoint. Retries if
+/// the leader still had the missing entries.
 fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> ExitStatus {
     let planted = format!("{failpoint}=panic");
     for _ in 0..8 {
@@ -100,7 +100,7 @@ fn die_installing(cluster: &mut Cluster, victim: usize, failpoint: &str) -> Exit
     panic!("{failpoint}: it was never sent a snapshot");
 }
 
-/// A follower that was away gets a snapshot, and dies on both sides of the swap.
+/// A lagging follower is killed just before and just after it swaps in a snapshot.
 #[test]
 fn killed_while_a_snapshot_is_installed() {
     let scenario = Scenario::new("killed_while_a_snapshot_is_installed");
@@ -118,7 +118,7 @@ fn killed_while_a_snapshot_is_installed() {
             let leader = cluster.wait_active();
             let victim = (leader + 1) % 3;
             load.wait_acked(20, SOON);
-            // It has an older snapshot of its own: the installed one takes its place.
+            // Give it an older snapshot of its own, which the installed one must replace.
             let had = eventually("a snapshot of its own", SOON, || {
                 let _ = cluster.nodes[victim].call("snapshot");
                 let status = cluster.nodes[victim]
@@ -151,7 +151,7 @@ fn killed_while_a_snapshot_is_installed() {
             ));
         }
     }
-    // And without a failpoint: killed at a moment of chance, several times over.
+    // Also kill it at random times, without a failpoint.
     for _ in 0..2 * scale() {
         let victim = (cluster.wait_active() + 1) % 3;
         let had = cluster.nodes[victim].status().unwrap();

@@ -1,5 +1,5 @@
-//! A short run of the fuzz targets on any compiler: every seed of corpus/, and what becomes of it
-//! when bytes are changed, cut, doubled and joined, by a fixed sequence.
+//! A short, deterministic run of the fuzz targets that works on any compiler. It runs every seed in
+//! `corpus/`, and mutations that flip, insert, truncate, duplicate and splice bytes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,12 +9,11 @@ use std::{fs, path::Path};
 
 use tenure_tests::Random;
 
-/// Changed inputs for each seed.
+/// Number of mutations per seed.
 const CHANGES: usize = 2_000;
-/// Longest input.
+/// Maximum input length.
 const BYTES_MAX: usize = 4_096;
 
-/// Planted bug: a lease id that is shown with a second slash. Caught by a seed.
 #[test]
 fn seeds_and_what_becomes_of_them() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus");
@@ -26,7 +25,7 @@ fn seeds_and_what_becomes_of_them() {
         seeds.sort();
         assert!(seeds.len() >= 3, "{name} has {} seeds", seeds.len());
         let seeds: Vec<_> = seeds.iter().map(|seed| fs::read(seed).unwrap()).collect();
-        // The same inputs at every run.
+        // A fixed seed gives the same inputs on every run.
         let mut random = Random::new(1);
         for seed in &seeds {
             target(seed);

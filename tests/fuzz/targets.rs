@@ -1,5 +1,5 @@
-//! What is fuzzed: each target takes any bytes, and says what must hold of them beside "no panic".
-//! `cargo fuzz` runs them with fuzz_targets/, the tests over the corpus with corpus.rs.
+//! The fuzz targets. Each accepts arbitrary bytes, must not panic, and asserts further properties.
+//! `cargo fuzz` runs them through `fuzz_targets/`, and `cargo test` through `corpus.rs`.
 
 use bytes::Bytes;
 use tenure_core::{
@@ -14,10 +14,10 @@ use tenure_edge::listen::proxy;
 use tenure_raft::codec;
 use tenure_server::backup::{FormatError, Unpacker};
 
-/// A target.
+/// A fuzz target.
 pub type Target = fn(&[u8]);
 
-/// All of them, by name.
+/// All targets by name.
 pub const TARGETS: &[(&str, Target)] = &[
     ("policy", policy_text),
     ("hcl", hcl_text),
@@ -30,7 +30,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("proxy", proxy_header),
 ];
 
-/// What is a policy stays the same one when it is formatted; formatting is stable.
+/// Formatting a policy preserves its meaning and is idempotent.
 pub fn policy_text(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -39,7 +39,7 @@ pub fn policy_text(bytes: &[u8]) {
     let Ok(parsed) = policy::parse(text) else {
         return;
     };
-    // JSON isn't formatted.
+    // JSON cannot be formatted.
     if let Ok(formatted) = policy::fmt(text) {
         let again = policy::parse(&formatted).ok();
         assert!(
@@ -50,7 +50,7 @@ pub fn policy_text(bytes: &[u8]) {
     }
 }
 
-/// Whatever is read is written in a form that is read again, and stays.
+/// A formatted HCL document parses again, and formatting is idempotent.
 pub fn hcl_text(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -58,7 +58,7 @@ pub fn hcl_text(bytes: &[u8]) {
     let Ok(document) = hcl::read(text) else {
         return;
     };
-    // JSON isn't formatted.
+    // JSON cannot be formatted.
     if !hcl::is_json(text) {
         let formatted = hcl::format(&document);
         let again = hcl::read(&formatted).map(|again| hcl::format(&again));
@@ -66,8 +66,8 @@ pub fn hcl_text(bytes: &[u8]) {
     }
 }
 
-/// A path is its own text, without anything that could reach another one; no name folds to root
-/// but root's spellings.
+/// A parsed path equals its input and has no empty or dot segments. Only spellings of `root`
+/// normalize to the root policy's name.
 pub fn path(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -89,7 +89,7 @@ pub fn path(bytes: &[u8]) {
     }
 }
 
-/// No text gives more than the longest duration, and what is shown is read back.
+/// No input parses to more than the maximum TTL, and a formatted TTL parses back to itself.
 pub fn duration(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -109,7 +109,8 @@ pub fn duration(bytes: &[u8]) {
     }
 }
 
-/// An id is its own text; a chosen one holds no dot, which tells the kinds of tokens apart.
+/// A parsed ID equals its input. A custom ID has no dot, because the dot marks a token's type
+/// prefix.
 pub fn token(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -125,7 +126,7 @@ pub fn token(bytes: &[u8]) {
     }
 }
 
-/// The first byte says how many shares the rest is cut into.
+/// Combines arbitrary shares. The first byte is the number of shares to split the rest into.
 pub fn shares(bytes: &[u8]) {
     let Some((&count, rest)) = bytes.split_first() else {
         return;
@@ -144,7 +145,7 @@ pub fn shares(bytes: &[u8]) {
     }
 }
 
-/// An entry of the log that is read is written as one that reads the same.
+/// A decoded log entry survives re-encoding unchanged.
 pub fn command(bytes: &[u8]) {
     if let Ok(entry) = codec::decode_entry(Bytes::copy_from_slice(bytes)) {
         let written = codec::encode_entry(&entry);
@@ -153,7 +154,7 @@ pub fn command(bytes: &[u8]) {
     }
 }
 
-/// What a snapshot unpacks to doesn't depend on the pieces that it comes in.
+/// Unpacking a snapshot gives the same result for any chunk size.
 pub fn archive(bytes: &[u8]) {
     let unpacked = |size| {
         let mut unpacker = Unpacker::default();
@@ -170,7 +171,7 @@ pub fn archive(bytes: &[u8]) {
     assert!(unpacked(1).ok() == unpacked(bytes.len().max(1)).ok());
 }
 
-/// A header ends where it says, whatever follows, and a part of it is taken for no other beginning.
+/// A PROXY header parses the same whatever follows it, and a truncated one is never accepted.
 pub fn proxy_header(bytes: &[u8]) {
     let read = proxy::read(bytes);
     if let proxy::Read::Whole { length, .. } = read {

@@ -1,5 +1,4 @@
-//! What isn't a whole snapshot changes nothing, and a restore that breaks off leaves nothing
-//! behind, whoever broke it off.
+//! A damaged snapshot changes nothing, and an interrupted restore leaves nothing behind.
 
 use std::io::Read;
 use std::sync::mpsc;
@@ -68,13 +67,13 @@ fn what_is_not_a_whole_snapshot_changes_nothing() {
             ensure(state(&root).await? == before, || "changed".into())?;
             restore(&root, &file, false).await.map_err(text)?;
             ensure(state(&root).await? == records(&file)?, || {
-                "not the saved one".into()
+                "the state differs from the snapshot".into()
             })
         },
     );
 }
 
-/// A file whose last part comes when the test says so.
+/// A reader that blocks at the end of its data until the test signals it.
 struct Slow {
     first: std::io::Cursor<Vec<u8>>,
     go_on: mpsc::Receiver<()>,
@@ -90,7 +89,7 @@ impl Read for Slow {
     }
 }
 
-/// Begins to restore most of a file, and keeps the rest back.
+/// Starts a restore that stalls before the last byte of the file.
 fn begin(client: Client, file: &[u8]) -> (tokio::task::JoinHandle<Outcome<()>>, mpsc::Sender<()>) {
     let (go_on, wait) = mpsc::channel();
     let most = file[..file.len() - 1].to_vec();
@@ -111,8 +110,8 @@ fn begin(client: Client, file: &[u8]) -> (tokio::task::JoinHandle<Outcome<()>>, 
     (task, go_on)
 }
 
-/// The client goes away, and the active node dies, in the middle. Another restore can begin
-/// at once; meanwhile there is only one.
+/// A restore is interrupted by the client disconnecting, and then by the active node dying. Only
+/// one restore runs at a time, and another can start right after an interruption.
 #[test]
 fn a_restore_that_breaks_off_changes_nothing() {
     run(
@@ -120,7 +119,7 @@ fn a_restore_that_breaks_off_changes_nothing() {
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let root = cluster.client()?;
-            // More than one piece.
+            // Make the snapshot larger than one chunk.
             super::fill(&root, 12).await?;
             let file = save(&root).await?;
             ensure(file.len() > 2 << 20, || format!("{} bytes", file.len()))?;
@@ -130,18 +129,18 @@ fn a_restore_that_breaks_off_changes_nothing() {
             let active = cluster.wait_active().await?;
             for through in [active, (active + 1) % 3] {
                 let (task, _go_on) = begin(cluster.root_at(through)?, &file);
-                until("a second one is refused", SOON, async || {
+                until("a second restore is rejected", SOON, async || {
                     let once = root.with_retry_window(Duration::ZERO);
                     let second = restore(&once, b"", false).await;
-                    let error = second.err().ok_or("nothing was restored")?;
+                    let error = second.err().ok_or("an empty snapshot was restored")?;
                     let busy = error.reason() == Some("RESTORE_UNDER_WAY");
                     ensure(busy && error.code() == Code::Aborted, || text(&error))
                 })
                 .await?;
                 task.abort();
-                until("the next one may begin", SOON, async || {
+                until("a new restore can start", SOON, async || {
                     let next = restore(&root, b"", false).await;
-                    let error = next.err().ok_or("nothing was restored")?;
+                    let error = next.err().ok_or("an empty snapshot was restored")?;
                     ensure(error.reason() == Some("DAMAGED_SNAPSHOT"), || text(&error))
                 })
                 .await?;
@@ -149,9 +148,9 @@ fn a_restore_that_breaks_off_changes_nothing() {
             ensure(state(&root).await? == before, || "changed".into())?;
 
             let (task, go_on) = begin(cluster.root_at(active)?, &file);
-            until("it is under way", SOON, async || {
+            until("the restore is in progress", SOON, async || {
                 let error = restore(&root.with_retry_window(Duration::ZERO), b"", false).await;
-                let error = error.err().ok_or("nothing was restored")?;
+                let error = error.err().ok_or("an empty snapshot was restored")?;
                 ensure(error.reason() == Some("RESTORE_UNDER_WAY"), || text(&error))
             })
             .await?;

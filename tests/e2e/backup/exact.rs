@@ -1,5 +1,5 @@
-//! What is restored is what was saved, byte for byte and on every node; what belongs to the
-//! cluster stays.
+//! A restore reproduces the saved state byte for byte on every node, and keeps the cluster's own
+//! membership and time.
 
 use tenure_client::proto::GrantLeaseRequest;
 use tenure_client::{Code, Error, Secret};
@@ -8,7 +8,7 @@ use tenure_tests::server_cluster::{Outcome, SOON, ServerCluster, ServerOptions, 
 use super::{keep, kept, records, restore, save, state};
 use crate::{ensure, keys, make, run, seconds, start, streams, text, three, wish};
 
-/// The tables of what revoked tokens have left to clean up: tombstones, and the queue.
+/// Key prefixes of the tables with pending revocation cleanup: the tombstones and the queue.
 const PENDING: [[u8; 2]; 2] = [[2, 19], [2, 53]];
 
 struct Ledger {
@@ -17,7 +17,7 @@ struct Ledger {
     lease: String,
 }
 
-/// Tokens, leases, policies and secrets.
+/// Creates tokens, a lease, a policy and a secret.
 async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
     let root = cluster.client()?;
     let mut live = Vec::new();
@@ -29,8 +29,8 @@ async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
     let (child, _) = make(&cluster.node(0)?.client_of(&revoked), wish("child")).await?;
     cluster.node(0)?.accepts(&child).await?;
     root.revoke_token(&revoked).await.map_err(text)?;
-    // Clean-up would go on after a restore, and change the state before it is compared.
-    until("the revoked tree is cleared away", SOON, async || {
+    // Pending cleanup would continue after the restore, and change the state before it is compared.
+    until("the revoked tree is cleaned up", SOON, async || {
         let now = state(&root).await?;
         let is_pending = now
             .keys()
@@ -55,9 +55,9 @@ async fn write_ledger(cluster: &ServerCluster) -> Outcome<Ledger> {
     })
 }
 
-/// A standby saves; much is changed; one node is killed; the other standby restores. The state
-/// is the saved one on every node, also on the one that was away; members, their ids and time
-/// are the cluster's own.
+/// A standby saves a snapshot. After more changes, one node is killed and another restores the
+/// snapshot. Every node then has the saved state, including the one that was down. Members, node
+/// IDs and cluster time are unaffected.
 #[test]
 fn a_restore_is_exact_on_every_node() {
     run(
@@ -95,7 +95,7 @@ fn a_restore_is_exact_on_every_node() {
             is_the_saved_one(&cluster, &[0, 1, 2], &ledger, &later).await?;
             for index in 0..3 {
                 let now = state(&cluster.root_at(index)?).await?;
-                ensure(now == saved, || format!("node {index} has another state"))?;
+                ensure(now == saved, || format!("node {index} has a different state"))?;
             }
 
             let after = cluster.members().await?;
@@ -107,7 +107,7 @@ fn a_restore_is_exact_on_every_node() {
             };
             ensure(ids(&members) == ids(&after), || format!("{after:?}"))?;
             ensure(members.cluster_id == after.cluster_id, || {
-                "another cluster".into()
+                "the cluster ID changed".into()
             })?;
             let time = |status: &tenure_client::proto::GetClusterStatusResponse| {
                 status.cluster_time.map_or(0, |time| time.seconds)
@@ -116,7 +116,8 @@ fn a_restore_is_exact_on_every_node() {
                 "time ran backwards".into()
             })?;
             ensure(after.expiration_held_since.is_some(), || "not held".into())?;
-            // It goes on: what is written now is on all nodes, and a new leader has it.
+            // The cluster keeps working: a new write reaches all nodes and survives a leader
+            // change.
             let (new, _) = make(&cluster.client()?, wish("new")).await?;
             cluster.client()?.step_down().await.map_err(text)?;
             cluster.wait_active().await?;
@@ -151,8 +152,8 @@ async fn is_the_saved_one(
     Ok(())
 }
 
-/// Another cluster's snapshot is refused; by force it seals the nodes, and they open with the
-/// shares of the cluster that it was made of, also after a restart.
+/// Another cluster's snapshot is rejected. Forcing the restore seals the nodes, which then unseal
+/// with the source cluster's shares, also after a restart.
 #[test]
 fn a_snapshot_under_other_keys_seals_by_force_alone() {
     run(
@@ -160,13 +161,13 @@ fn a_snapshot_under_other_keys_seals_by_force_alone() {
         async |scenario| {
             let (dir, logs) = (scenario.dir().join("other"), scenario.logs().join("other"));
             let other = ServerCluster::start(&dir, &logs, ServerOptions::new(1)?).await?;
-            // Its revisions are far above those of the cluster that it is restored into.
+            // Raise the source's revisions far above those of the target cluster.
             for n in 0..200 {
                 keep(&other.client()?, &format!("many/{n}"), "x").await?;
             }
             let (theirs, _) = make(&other.client()?, Default::default()).await?;
             let file = save(&other.client()?).await?;
-            // It goes on there, and is watched further than the snapshot knows.
+            // The source advances past the snapshot, to a revision that a watcher could have seen.
             streams::granted(&other.client()?, "there", 3600).await?;
             let there = (other.client()?.list_leases("there", 0, "").await).map_err(text)?;
 
@@ -190,7 +191,7 @@ fn a_snapshot_under_other_keys_seals_by_force_alone() {
             for node in &cluster.nodes {
                 until("it is sealed", SOON, async || {
                     let status = node.status().await.map_err(text)?;
-                    ensure(status.sealed, || "open".into())
+                    ensure(status.sealed, || "still unsealed".into())
                 })
                 .await?;
             }
@@ -207,9 +208,8 @@ fn a_snapshot_under_other_keys_seals_by_force_alone() {
             }
             let root = cluster.node(1)?.client_of(&other.root());
             let now = state(&root).await?;
-            ensure(now == records(&file)?, || "another state".into())?;
-            // No watch goes on from before: neither from what this cluster had told, nor from what the
-            // other one told since.
+            ensure(now == records(&file)?, || "the state differs from the snapshot".into())?;
+            // No watch can resume from an earlier revision of either cluster.
             for start in [1, there.revision + 1, restored.revision, u64::MAX] {
                 let error = streams::watch(&root, "", Some(start)).next().await.err();
                 ensure(error.as_ref().is_some_and(Error::is_compacted), || {
@@ -231,11 +231,9 @@ fn a_snapshot_under_other_keys_seals_by_force_alone() {
     );
 }
 
-/// A watch that has seen the latest of what a restore takes back is told to begin anew. A snapshot
-/// from before a rekey, which brings the old shares back, is restored by force alone.
-///
-/// Planted bugs: the floor of events at the latest revision and not behind it; a snapshot taken for
-/// ours because its keyring can be followed. Caught.
+/// A watch that has seen events which a restore rolls back fails with `COMPACTED`, even if it was
+/// fully caught up. A snapshot from before a rekey would restore the old shares, so it requires
+/// force, although its keyring is related to the current one.
 #[test]
 fn what_a_restore_takes_back_is_not_passed_over() {
     run(
@@ -256,7 +254,7 @@ fn what_a_restore_takes_back_is_not_passed_over() {
             let old = cluster.keys()?.clone();
             keys::rekey(&root, &old, 4, 2).await?;
             let refused = restore(&root, &file, false).await.err();
-            let refused = refused.ok_or("old shares came back without force")?;
+            let refused = refused.ok_or("the old shares were restored without force")?;
             ensure(refused.reason() == Some("KEYRING_MISMATCH"), || {
                 text(&refused)
             })?;

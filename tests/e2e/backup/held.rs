@@ -1,5 +1,5 @@
-//! After a restore nothing that has expired is cleared away until an operator says so; its use is
-//! refused all along.
+//! After a restore, expired records are not cleaned up until an operator resumes expiration. They
+//! cannot be used in the meantime.
 
 use std::time::Duration;
 
@@ -9,18 +9,18 @@ use tenure_tests::server_cluster::{Outcome, SOON, until};
 use super::{Record, restore, save, state};
 use crate::{ensure, make, run, seconds, text, three, wish};
 
-/// Leases and tokens lie in these tables, in clear keys.
+/// Plaintext key prefixes of the lease and token tables.
 const LEASES: [u8; 2] = [2, 23];
 const TOKENS: [u8; 2] = [2, 16];
-/// Longer than clean-up takes when it isn't held.
+/// Longer than cleanup would take if it were not held.
 const WHILE: Duration = Duration::from_secs(3);
 
 fn rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2]) -> usize {
     state.keys().filter(|key| key.starts_with(&table)).count()
 }
 
-/// A lease and a token end between save and restore. They come back as records and are refused;
-/// they stay, over a change of leader too, until expiration is resumed.
+/// A lease and a token expire between save and restore. Their records are restored but rejected,
+/// and remain across a leader change until expiration is resumed.
 #[test]
 fn what_has_ended_stays_until_it_is_resumed() {
     run(
@@ -39,7 +39,7 @@ fn what_has_ended_stays_until_it_is_resumed() {
             let (token, _) = make(&root, short).await?;
             let file = save(&root).await?;
             let saved = super::records(&file)?;
-            until("both are cleared away", SOON, async || {
+            until("both are cleaned up", SOON, async || {
                 let now = state(&root).await?;
                 ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "lease".into())?;
                 ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "token".into())
@@ -63,16 +63,16 @@ fn what_has_ended_stays_until_it_is_resumed() {
             root.step_down().await.map_err(text)?;
             tokio::time::sleep(WHILE).await;
             ensure(state(&root).await? == saved, || {
-                "something was cleared".into()
+                "records were cleaned up during the hold".into()
             })?;
             refused().await?;
             for node in &cluster.nodes {
                 let status = node.status().await.map_err(text)?;
                 let held = status.ha.is_some_and(|ha| ha.expiration_held);
-                ensure(held, || "the status says nothing".into())?;
+                ensure(held, || "the status does not report the hold".into())?;
             }
 
-            // What ends nothing goes on: a quota finds what was there before it.
+            // Background work that deletes nothing continues: a new quota counts existing leases.
             let quota = root.write_lease_count("held", "held", 10).await;
             quota.map_err(text)?;
             until("the quota has counted", SOON, async || {
@@ -84,7 +84,7 @@ fn what_has_ended_stays_until_it_is_resumed() {
             let active = cluster.wait_active().await?;
             let through = cluster.root_at((active + 1) % 3)?;
             through.resume_expiration().await.map_err(text)?;
-            until("both are cleared away", SOON, async || {
+            until("both are cleaned up", SOON, async || {
                 let now = state(&root).await?;
                 ensure(rows(&now, LEASES) < rows(&saved, LEASES), || "lease".into())?;
                 ensure(rows(&now, TOKENS) < rows(&saved, TOKENS), || "token".into())

@@ -1,5 +1,5 @@
-//! Snapshots saved and restored through the real program: exact on every node, refused when
-//! they aren't whole or under other keys, and without a trace where they broke off (G23).
+//! Snapshot save and restore on real nodes (G23). A restore is exact on every node. Damaged
+//! snapshots and those under other keys are rejected, and an interrupted restore has no effect.
 
 mod broken;
 mod exact;
@@ -17,12 +17,12 @@ use tenure_tests::server_cluster::Outcome;
 
 use crate::text;
 
-/// A record as a snapshot holds it: value, and the revisions that created and last wrote it.
+/// A snapshot record: its value, create revision and last modification revision.
 type Record = (Vec<u8>, u64, u64);
 
-/// Key of the record that says that expiration is held: a restore writes it.
+/// Key of the expiration hold, which a restore writes.
 const HOLD: [u8; 2] = [2, 4];
-/// Key of the record that says since when the state is a restored one.
+/// Key of the record that marks when the state was restored.
 const RESTORE_MARK: [u8; 2] = [2, 64];
 
 /// Saves a snapshot.
@@ -35,7 +35,7 @@ pub async fn save(client: &Client) -> Outcome<Vec<u8>> {
     Ok(file)
 }
 
-/// Restores one.
+/// Restores a snapshot.
 pub async fn restore(
     client: &Client,
     file: &[u8],
@@ -46,7 +46,7 @@ pub async fn restore(
     client.restore_snapshot(force, open).await
 }
 
-/// All that a snapshot holds, packed or not, but for what a restore writes.
+/// Decodes a raw or archived snapshot, omitting the records that a restore writes.
 fn records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
     let (mut unpacker, mut decoder) = (Unpacker::default(), Decoder::default());
     unpacker.push(file);
@@ -70,7 +70,7 @@ fn records(file: &[u8]) -> Outcome<BTreeMap<Vec<u8>, Record>> {
     Ok(found)
 }
 
-/// The state as it is now.
+/// Returns the current state, by saving a snapshot.
 async fn state(client: &Client) -> Outcome<BTreeMap<Vec<u8>, Record>> {
     records(&save(client).await?)
 }
@@ -86,7 +86,7 @@ async fn keep(client: &Client, path: &str, value: &str) -> Outcome<()> {
     Ok(())
 }
 
-/// Makes a mount and writes so many secrets of 256 KiB to it.
+/// Creates a mount and writes `count` secrets of 256 KiB to it.
 pub async fn fill(client: &Client, count: usize) -> Outcome<()> {
     let request = MountRequest {
         path: "large".to_owned(),
@@ -106,7 +106,7 @@ pub async fn fill(client: &Client, count: usize) -> Outcome<()> {
     Ok(())
 }
 
-/// The secret of the client's token.
+/// Reads a secret from the cubbyhole of the client's token.
 async fn kept(client: &Client, path: &str) -> Outcome<String> {
     let path = format!("cubbyhole/{path}");
     let found = client.read(&path, b"").await.map_err(text)?;

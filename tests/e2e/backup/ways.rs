@@ -1,4 +1,4 @@
-//! The same through the command line and over HTTP, and who may.
+//! Snapshots through the CLI and over HTTP, and the permissions that they require.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -35,7 +35,7 @@ fn good(cluster: &ServerCluster, index: usize, arguments: &[&str]) -> Outcome<St
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The files of a folder.
+/// Returns the sorted file names in a directory.
 fn names(dir: &Path) -> Outcome<Vec<String>> {
     let entries = fs::read_dir(dir).map_err(text)?;
     let mut names: Vec<String> = entries
@@ -46,8 +46,8 @@ fn names(dir: &Path) -> Outcome<Vec<String>> {
     Ok(names)
 }
 
-/// Save, inspect, restore and resume as an operator does it. A file is for its owner alone; a
-/// save that fails or is interrupted leaves nothing.
+/// Saves, inspects, restores and resumes with the CLI. Only its owner can read the file, and a
+/// failed or interrupted save leaves no file.
 #[test]
 fn the_command_line_saves_and_restores() {
     run(
@@ -74,7 +74,7 @@ fn the_command_line_saves_and_restores() {
                 good(&cluster, index, &words)
             };
             call(with(&["save"]), standby)?;
-            ensure(names(&dir)? == ["a.snap"], || "more than the file".into())?;
+            ensure(names(&dir)? == ["a.snap"], || "unexpected files in the directory".into())?;
             let mode = fs::metadata(&file).map_err(text)?.permissions().mode() & 0o777;
             ensure(mode == 0o600, || format!("{mode:o}"))?;
             let saved = records(&fs::read(&file).map_err(text)?)?;
@@ -85,14 +85,14 @@ fn the_command_line_saves_and_restores() {
             keep(&root, "x", "after").await?;
             call(with(&["restore"]), standby)?;
             cluster.wait_active().await?;
-            ensure(state(&root).await? == saved, || "not the saved one".into())?;
+            ensure(state(&root).await? == saved, || "the state differs from the snapshot".into())?;
             let shown = good(&cluster, active, &["status"])?;
             ensure(shown.contains("expiration resume"), || shown)?;
             good(&cluster, standby, &["operator", "expiration", "resume"])?;
             let shown = good(&cluster, active, &["status"])?;
             ensure(!shown.contains("expiration resume"), || shown)?;
 
-            // What is cut off is found out without a server.
+            // The CLI detects a truncated file without a server.
             let whole = fs::read(&file).map_err(text)?;
             fs::write(&file, &whole[..whole.len() - 3]).map_err(text)?;
             for verb in [["inspect"], ["restore"]] {
@@ -103,7 +103,7 @@ fn the_command_line_saves_and_restores() {
                 ensure(refused.status.code() == Some(1), || said.clone())?;
                 ensure(said.contains("cut off"), || said)?;
             }
-            // A save that is refused.
+            // A rejected save leaves no file.
             let lost = dir.join("lost.snap");
             let lost = lost.to_str().ok_or("a path")?;
             let words = ["operator", "raft", "snapshot", "save", lost];
@@ -116,7 +116,7 @@ fn the_command_line_saves_and_restores() {
     );
 }
 
-/// Ctrl-C while the server says nothing yet.
+/// Sends Ctrl-C while the CLI waits for a server that never responds.
 async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").map_err(text)?;
     let address = format!("http://{}", silent.local_addr().map_err(text)?);
@@ -129,14 +129,14 @@ async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
         .env("TENURE_TOKEN", cluster.root().expose())
         .spawn()
         .map_err(text)?;
-    // It has begun: its file is there without its name.
+    // The save has started once its temporary file exists.
     let begun = async || {
         let names = names(dir)?;
         ensure(names.iter().any(|name| name.ends_with(".partial")), || {
             format!("{names:?}")
         })
     };
-    tenure_tests::server_cluster::until("it has begun", tenure_tests::server_cluster::SOON, begun)
+    tenure_tests::server_cluster::until("the save has started", tenure_tests::server_cluster::SOON, begun)
         .await?;
     let pid = rustix::process::Pid::from_child(&child);
     rustix::process::kill_process(pid, rustix::process::Signal::INT).map_err(text)?;
@@ -145,14 +145,14 @@ async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
     ensure(names(dir)? == ["a.snap"], || format!("{:?}", names(dir)))
 }
 
-/// Row `snapshot`: over HTTP through any node, also through a standby; 204, older data back.
+/// Saves and restores over HTTP through the active node and a standby.
 #[test]
 fn http_saves_and_restores() {
     run("backup::ways::http_saves_and_restores", async |scenario| {
         let mut cluster = three(scenario).await?;
         let root = cluster.client()?;
         let token = cluster.root();
-        // More than any message may have.
+        // Make the snapshot larger than the message size limit.
         super::fill(&root, 24).await?;
         keep(&root, "x", "before").await?;
         let active = cluster.wait_active().await?;
@@ -172,7 +172,7 @@ fn http_saves_and_restores() {
             let verb = ["POST", "PUT"][n];
             http.upload(verb, target, &file).await?.must_be(204)?;
             cluster.wait_active().await?;
-            ensure(state(&root).await? == saved, || "not the saved one".into())?;
+            ensure(state(&root).await? == saved, || "the state differs from the snapshot".into())?;
             for index in 0..3 {
                 let value = kept(&cluster.root_at(index)?, "x").await?;
                 ensure(value.contains("before"), || value)?;
@@ -194,8 +194,8 @@ fn http_saves_and_restores() {
     });
 }
 
-/// Each of them needs its operation with sudo on its own path; a call that is refused takes in
-/// nothing.
+/// Each operation needs its capability plus `sudo` on its own path. A denied call does not read the
+/// upload.
 #[test]
 fn who_may() {
     run("backup::ways::who_may", async |scenario| {
@@ -205,7 +205,7 @@ fn who_may() {
         let snapshot = "sys/storage/raft/snapshot";
         let force = "sys/storage/raft/snapshot-force";
         let resume = "sys/expiration/resume";
-        // Path, capabilities; may it save, restore, restore by force, resume?
+        // Path, capabilities, and whether they allow save, restore, forced restore and resume.
         for (n, (path, capabilities, may)) in [
             (snapshot, r#""read", "sudo""#, [true, false, false, false]),
             (
@@ -231,7 +231,7 @@ fn who_may() {
             let (token, _) = make(&root, request).await?;
             for index in 0..3 {
                 let client = cluster.node(index)?.client_of(&token);
-                // What is allowed fails by what it is given, and never changes anything.
+                // Allowed restores and resumes fail on their input, so nothing changes.
                 let answers = [
                     client.save_snapshot().await.err(),
                     restore(&client, &file[..20], false).await.err(),
@@ -250,8 +250,8 @@ fn who_may() {
     });
 }
 
-/// A token with limited uses pays for a save wherever it asks, and needs one use more than it
-/// pays to restore.
+/// A save consumes one use of a use-limited token on any node. A restore needs one more use than it
+/// consumes.
 async fn limited(cluster: &ServerCluster, root: &Client, file: &[u8]) -> Outcome<()> {
     for (uses, restores) in [(1, false), (2, true)] {
         let request = CreateTokenRequest {
@@ -275,5 +275,5 @@ async fn limited(cluster: &ServerCluster, root: &Client, file: &[u8]) -> Outcome
     let client = cluster.node(1)?.client_of(&token);
     records(&save(&client).await?)?;
     let again = save(&client).await;
-    ensure(again.is_err(), || "a second use".into())
+    ensure(again.is_err(), || "a single-use token was used twice".into())
 }

@@ -1,52 +1,52 @@
-//! Users that are being made, renewed or ended when something breaks off.
+//! Interruptions while a database user is being created, renewed or revoked.
 
 use tokio::task::JoinHandle;
 
 use super::*;
 use crate::run;
 
-/// The process of the database that makes or changes a user now, and takes some seconds for it.
+/// Waits until a PostgreSQL backend is running a slow statement for Tenure, and returns its PID.
 pub(super) async fn making(database: &Postgres) -> Outcome<String> {
     let asked =
         "SELECT pid FROM pg_stat_activity WHERE usename = 'admin' AND wait_event = 'PgSleep'";
-    until("a user is being made", BOUND, async || {
+    until("a slow statement is running", BOUND, async || {
         match database.sql(asked)? {
-            pid if pid.is_empty() => Err("nobody makes one".to_owned()),
+            pid if pid.is_empty() => Err("none is running".to_owned()),
             pid => Ok(pid),
         }
     })
     .await
 }
 
-/// Fails while this process of the database is still making a user.
+/// Fails while this backend is still running its slow statement.
 fn is_made(database: &Postgres, pid: &str) -> Outcome<()> {
     let asked =
         format!("SELECT 1 FROM pg_stat_activity WHERE pid = {pid} AND wait_event = 'PgSleep'");
     ensure(database.sql(&asked)?.is_empty(), || {
-        "the user is still being made".into()
+        "the statement is still running".into()
     })
 }
 
-/// Planted bugs: the credential of a caller who went away is confirmed; one is handed out though its lease ended
-/// meanwhile. Caught: a lease was left; the answer was a user.
+/// Fails if a credential is confirmed after its caller has disconnected, or is returned although
+/// its lease was revoked in the meantime.
 #[test]
 fn who_goes_away_leaves_no_user() {
     run("database::broken_off::who_goes_away", async |scenario| {
         let (cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let root = cluster.root();
-        // The caller hangs up.
+        // The caller disconnects.
         let mut caller = Http::to(&cluster, 1, root.expose()).await?;
         let pid = tokio::select! {
-            answer = caller.ask("GET", "db/creds/slow", "") => return Err(format!("it was too quick: {answer:?}")),
+            answer = caller.ask("GET", "db/creds/slow", "") => return Err(format!("the request finished too early: {answer:?}")),
             pid = making(&database) => pid?,
         };
         drop(caller);
-        until("the user is made", BOUND, async || is_made(&database, &pid)).await?;
+        until("the user is created", BOUND, async || is_made(&database, &pid)).await?;
         no_lease_is_left(&mut http).await?;
         no_user_is_left(&database).await?;
-        scenario.say("nothing is left of a caller who hung up");
+        scenario.say("a disconnected caller left nothing behind");
 
-        // Its token ends while the user is being made.
+        // The caller's token is revoked while the user is being created.
         let made = http.ask(
             "POST",
             "auth/token/create",
@@ -67,7 +67,7 @@ fn who_goes_away_leaves_no_user() {
     });
 }
 
-/// Planted bug: the end of a lease doesn't queue its credential. Caught: it was listed for ever.
+/// Fails if removing a lease does not queue its credential for revocation.
 #[test]
 fn a_user_that_comes_too_late_never_comes() {
     run(
@@ -79,29 +79,29 @@ fn a_user_that_comes_too_late_never_comes() {
             let asked = tokio::spawn(async move { caller.ask("GET", "db/creds/slow", "").await });
             let pid = making(&database).await?;
             database.signal(&pid, true)?;
-            scenario.say("the database stands still in the middle of CREATE ROLE");
+            scenario.say("the database is paused during CREATE ROLE");
             let answer = asked.await.map_err(text)??;
             ensure(answer.status == 503, || format!("{answer:?}"))?;
-            // The next active node ends what this one has begun.
+            // The next active node cleans up what this one started.
             let mut late = fail_over(&mut cluster).await?;
             database.signal(&pid, false)?;
             no_lease_is_left(&mut late).await?;
-            ensure(database.users()?.is_empty(), || "it came after all".into())?;
-            // All goes on.
-            let made = until("users are made again", BOUND, async || {
+            ensure(database.users()?.is_empty(), || "the user was created after all".into())?;
+            // New users can still be created.
+            let made = until("users are created again", BOUND, async || {
                 let answer = late.ask("GET", "db/creds/app", "").await?;
                 answer.must_be(200)
             });
             let user = User::of(&made.await?)?;
             ensure(database.admits(&user.name, &user.password), || {
-                "it can't log in".into()
+                "the user cannot log in".into()
             })?;
             Ok(())
         },
     );
 }
 
-/// Begins a call through a standby, and lets the test go on meanwhile.
+/// Starts a call through a standby in the background.
 async fn begin(
     cluster: &mut ServerCluster,
     (verb, path): (&'static str, &'static str),
@@ -113,7 +113,7 @@ async fn begin(
     Ok(tokio::spawn(asked))
 }
 
-/// Fails if a call that was begun is answered with a success.
+/// Checks that a background call fails.
 async fn is_refused(asked: JoinHandle<Outcome<Answer>>) -> Outcome<()> {
     let answer = asked.await.map_err(text)??;
     ensure(answer.status >= 400, || format!("{answer:?}"))
@@ -138,16 +138,16 @@ fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
                 database.signal(&pid, false).and(next)
             });
             failover?;
-            scenario.say(format!("the first try was answered with {}", first?.status));
-            let made = until("a repetition is answered", BOUND, async || {
+            scenario.say(format!("the first attempt returned {}", first?.status));
+            let made = until("a retry succeeds", BOUND, async || {
                 ask().await?.must_be(200)
             });
             let user = User::of(&made.await?)?;
             let again = User::of(&ask().await?.must_be(200)?)?;
-            ensure(again.lease == user.lease, || "it made another one".into())?;
-            // The database has finished the first one, whose password nobody knows.
+            ensure(again.lease == user.lease, || "a retry created another user".into())?;
+            // The database also completed the first attempt, whose password no client received.
             until(
-                "only the user that was handed out is left",
+                "only the returned user remains",
                 BOUND,
                 async || {
                     let users = database.users()?;
@@ -156,13 +156,13 @@ fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
             )
             .await?;
             ensure(database.admits(&user.name, &user.password), || {
-                "it can't log in".into()
+                "the user cannot log in".into()
             })
         },
     );
 }
 
-/// Planted bug: an unmount doesn't wait for its users. Caught: one was still being made.
+/// Fails if an unmount does not wait for users that are being created.
 #[test]
 fn an_unmount_takes_the_user_that_is_being_made() {
     run("database::broken_off::an_unmount_takes", async |scenario| {
@@ -202,10 +202,11 @@ fn a_renewal_that_breaks_off_keeps_no_user() {
         http.ask("POST", &path, "").await?.must_be(204)?;
         is_refused(asked).await?;
         ensure(database.users()?.is_empty(), || {
-            "the renewal has kept the user".into()
+            "the user survived because of the renewal".into()
         })?;
 
-        // The database gives the user an hour after the node that asked for it has died: the lease's end counts.
+        // The database extends the user by an hour after the requesting node has died. The lease's
+        // original expiry still applies.
         let user = User::of(&http.ask("GET", "db/creds/renewed", "").await?)?;
         let asked = begin(&mut cluster, renew, hour(&user)).await?;
         let pid = making(&database).await?;
@@ -243,7 +244,7 @@ fn an_end_that_breaks_off_is_finished_by_the_next_node() {
                 .ask("POST", "sys/leases/lookup", &lease.to_string())
                 .await?;
             shown.must_be(200)?;
-            // The database undoes what the dead node has begun.
+            // Make the database roll back the dead node's transaction.
             database.sql(&format!("SELECT pg_terminate_backend({pid})"))?;
             Ok::<_, String>(http)
         };

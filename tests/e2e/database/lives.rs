@@ -1,11 +1,11 @@
-//! The life of a user: made through any node, renewed, ended.
+//! The lifecycle of a database user: creation through any node, renewal and revocation.
 
 use std::time::{Duration, Instant};
 
 use super::*;
 use crate::{recipes, run};
 
-/// Planted bug: the end of a lease doesn't queue its credential. Caught: the user could log in after its token's end.
+/// Fails if removing a lease does not queue its credential for revocation.
 #[test]
 fn a_user_lives_as_long_as_its_lease() {
     run("database::lives::a_user_lives_as_long", async |scenario| {
@@ -16,7 +16,7 @@ fn a_user_lives_as_long_as_its_lease() {
         let made = http.ask("POST", "auth/token/create", r#"{"policies":["orders"]}"#);
         let token = made.await?.must_be(200)?.text("/auth/client_token")?;
 
-        // A service gets a user through a standby, with the rights of its role and no others.
+        // A service obtains a user through a standby.
         let (standby, active) = (cluster.standby().await?, cluster.wait_active().await?);
         let mut service = Http::to(&cluster, standby, &token).await?;
         let answer = service.ask("GET", "db/creds/app", "").await?.must_be(200)?;
@@ -28,11 +28,11 @@ fn a_user_lives_as_long_as_its_lease() {
             "it can't log in".into()
         })?;
         ensure(!database.log().contains(&user.password), || {
-            "the log shows a password".into()
+            "the database log contains the password".into()
         })?;
         let mut session = database.as_user(&user.name, &user.password, "SELECT pg_sleep(60)");
         let mut session = session.spawn().map_err(text)?;
-        scenario.say("the user is there, and has a session");
+        scenario.say("the user exists and has a session");
 
         // The active node dies; the lease is renewed through another one.
         cluster.node_mut(active)?.kill();
@@ -50,7 +50,7 @@ fn a_user_lives_as_long_as_its_lease() {
             format!("{renewed:?}")
         })?;
 
-        // With its token it ends at once, its session too.
+        // Revoking the token immediately revokes the user and terminates its session.
         let root = cluster.root();
         let mut http = Http::to(&cluster, other, root.expose()).await?;
         let revoke = json!({ "token": token }).to_string();
@@ -59,7 +59,7 @@ fn a_user_lives_as_long_as_its_lease() {
             .must_be(204)?;
         let revoked = Instant::now();
         until(
-            "the database refuses the user",
+            "the database rejects the user",
             BOUND,
             async || match database.admits(&user.name, &user.password) {
                 true => Err("it can log in"),
@@ -69,21 +69,21 @@ fn a_user_lives_as_long_as_its_lease() {
         .await?;
         let took = revoked.elapsed();
         scenario.say(format!(
-            "the database refuses the user after {} ms",
+            "the database rejects the user after {} ms",
             took.as_millis()
         ));
         ensure(took < Duration::from_secs(1), || {
             format!("it took {took:?}")
         })?;
-        let ended = until("its session ends", BOUND, async || {
+        let ended = until("the session is terminated", BOUND, async || {
             session
                 .try_wait()
                 .map_err(text)?
-                .ok_or_else(|| "it runs".to_owned())
+                .ok_or_else(|| "still running".to_owned())
         });
-        ensure(!ended.await?.success(), || "its session ended well".into())?;
+        ensure(!ended.await?.success(), || "the session completed normally".into())?;
 
-        // One that is revoked is gone when that is answered; so are those of a mount.
+        // A user is gone by the time its revocation or unmount returns.
         let answer = http.ask("GET", "db/creds/app", "").await?.must_be(200)?;
         let revoke = json!({"lease_id": User::of(&answer)?.lease}).to_string();
         http.ask("POST", "sys/leases/revoke", &revoke)
@@ -106,7 +106,7 @@ fn a_user_lives_as_long_as_its_lease() {
     });
 }
 
-/// Planted bug: users of a database that is away count as ended. Caught: the revocation said that all is well.
+/// Fails if users in an unavailable database are treated as revoked.
 #[test]
 fn a_database_that_was_away_keeps_no_user() {
     run(
@@ -119,14 +119,14 @@ fn a_database_that_was_away_keeps_no_user() {
             let answer = http.ask("GET", "db/creds/app", "").await?.must_be(200)?;
             let lease = json!({"lease_id": User::of(&answer)?.lease}).to_string();
             database.stop()?;
-            scenario.say("the database is away");
-            // Nothing is begun without it, and what it has to end stays visible.
+            scenario.say("the database is down");
+            // No user can be created, and leases that await revocation stay visible.
             http.ask("GET", "db/creds/app", "").await?.must_be(503)?;
             let refused = http
                 .ask("POST", "sys/leases/revoke", &lease)
                 .await?
                 .must_be(400)?;
-            // The lease has ended all the same, which an agent has to know.
+            // The lease is revoked despite the error, and an agent needs to know that.
             ensure(refused.head.contains("x-tenure-applied: maybe"), || {
                 refused.head
             })?;
@@ -138,7 +138,7 @@ fn a_database_that_was_away_keeps_no_user() {
             http.ask("POST", "sys/leases/renew", &lease)
                 .await?
                 .must_be(400)?;
-            until("all leases have ended", BOUND, async || {
+            until("all leases are still counted and listed", BOUND, async || {
                 let counted = http
                     .ask("GET", "sys/leases/count?prefix=db", "")
                     .await?
@@ -180,9 +180,9 @@ fn a_database_that_is_away_holds_up_no_other_one() {
                 let answer = http.ask("GET", path, "").await?.must_be(200)?;
                 leases.push(User::of(&answer)?.lease);
             }
-            ensure(away.users()?.len() == 30, || "they weren't made".into())?;
+            ensure(away.users()?.len() == 30, || "the users were not created".into())?;
             away.stop()?;
-            // It says that some aren't gone yet, and why.
+            // The error reports that some users could not be revoked yet.
             let revoked = http.ask("POST", "sys/leases/revoke-prefix/db", "").await?;
             revoked.must_be(400)?;
             for lease in &leases {
@@ -191,7 +191,7 @@ fn a_database_that_is_away_holds_up_no_other_one() {
                 renewed.must_be(400)?;
             }
             no_user_is_left(&database).await?;
-            scenario.say("all of the one database are gone while the other one is away");
+            scenario.say("one database's users were revoked while the other was down");
             away.resume()?;
             no_user_is_left(&away).await?;
             no_lease_is_left(&mut http).await

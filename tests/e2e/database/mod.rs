@@ -1,4 +1,5 @@
-//! Users of a real PostgreSQL, on lease: none outlives its lease, and none appears after it, whatever breaks off.
+//! Dynamic users in a real PostgreSQL. No user outlives its lease or appears after it, whatever is
+//! interrupted.
 
 mod admin;
 mod broken_off;
@@ -21,17 +22,17 @@ use tenure_tests::server_cluster::{Outcome, ServerCluster, until};
 use crate::http_client::{Answer, Http};
 use crate::{ensure, text, three};
 
-/// What takes longer doesn't come.
+/// The timeout for operations that involve the database.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// The user of the connection: it may make users, and isn't a superuser.
+/// Creates the connection's admin user, which can create roles but is not a superuser.
 const ADMIN: &str = "CREATE ROLE admin LOGIN CREATEROLE PASSWORD 'admin-pw';
     CREATE ROLE app; GRANT app TO admin WITH ADMIN OPTION;
     CREATE TABLE orders (id int); GRANT SELECT ON orders TO app";
 const CREATION: &str = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; \
     GRANT app TO \"{{name}}\"";
 
-/// A user that was made.
+/// A dynamic database user.
 #[derive(Clone, Debug)]
 struct User {
     name: String,
@@ -49,8 +50,8 @@ impl User {
     }
 }
 
-/// Three nodes and a database, which they know: the roles `app`, with these times, and `slow`, whose users take four
-/// seconds to make.
+/// Starts three nodes and a database with two roles that use the given TTLs: `app`, and `slow`,
+/// whose users take four seconds to create.
 async fn with_database(
     scenario: &Scenario,
     (ttl, max_ttl): (&str, &str),
@@ -78,7 +79,7 @@ async fn with_database(
     Ok((cluster, database, http))
 }
 
-/// Makes a database known by this name.
+/// Configures a connection with this name.
 async fn connect(http: &mut Http, name: &str, database: &Postgres) -> Outcome<()> {
     let url = format!(
         "postgresql://{{{{username}}}}:{{{{password}}}}@{}/postgres?sslmode=disable",
@@ -104,7 +105,7 @@ async fn role(http: &mut Http, name: &str, mut statements: serde_json::Value) ->
     written.must_be(204).map(drop)
 }
 
-/// Kills the active node, and connects as root to the one that takes its place.
+/// Kills the active node, and connects as root to its successor.
 async fn fail_over(cluster: &mut ServerCluster) -> Outcome<Http> {
     let active = cluster.wait_active().await?;
     cluster.node_mut(active)?.kill();
@@ -112,7 +113,7 @@ async fn fail_over(cluster: &mut ServerCluster) -> Outcome<Http> {
     Http::to(cluster, next, cluster.root().expose()).await
 }
 
-/// Waits until the database has none of the users that were made.
+/// Waits until the database has no dynamic users.
 async fn no_user_is_left(database: &Postgres) -> Outcome<()> {
     until("all users are gone", BOUND, async || {
         match database.users()? {
@@ -123,7 +124,7 @@ async fn no_user_is_left(database: &Postgres) -> Outcome<()> {
     .await
 }
 
-/// Waits until no lease under `db` is left, ended ones included.
+/// Waits until no lease under `db` remains, including those pending revocation.
 async fn no_lease_is_left(http: &mut Http) -> Outcome<()> {
     until("all leases are gone", BOUND, async || {
         let listed = http.ask("LIST", "sys/leases/lookup/db", "").await?;

@@ -1,10 +1,10 @@
-//! Users after a restore, while expiration is held and once it is resumed.
+//! Database users after a restore, while expiration is held and after it resumes.
 
 use super::*;
 use crate::backup::{restore, save};
 use crate::run;
 
-/// Planted bug: all users with a mark have a lease. Caught: the second one was left.
+/// A user created after the snapshot has Tenure's marker but no lease, and must be dropped.
 #[test]
 fn no_user_is_left_that_a_snapshot_does_not_know() {
     run("database::restored::no_user_is_left", async |scenario| {
@@ -17,7 +17,7 @@ fn no_user_is_left_that_a_snapshot_does_not_know() {
         let lost = User::of(&answer)?;
         restore(&root, &file, false).await.map_err(text)?;
         cluster.wait_active().await?;
-        // Nobody has said yet that this state is in force.
+        // Nothing is dropped until an operator resumes expiration.
         tokio::time::sleep(Duration::from_secs(5)).await;
         ensure(database.users()?.len() == 2, || "one is gone".into())?;
         root.resume_expiration().await.map_err(text)?;
@@ -31,7 +31,7 @@ fn no_user_is_left_that_a_snapshot_does_not_know() {
     });
 }
 
-/// Planted bug: clean-up is held with expiry. Caught: the user of a revoked tree stayed.
+/// Fails if the expiration hold also blocks the cleanup after a revocation.
 #[test]
 fn revocations_end_users_while_expiration_is_held() {
     run("database::restored::revocations_end", async |scenario| {
@@ -51,7 +51,7 @@ fn revocations_end_users_while_expiration_is_held() {
                 made.await?.text("/auth/client_token")
             };
             let token = create(&mut http).await?;
-            // A token with a child leaves work for clean-up.
+            // A child token forces the revocation to go through background cleanup.
             create(http.with(&token)).await?;
             User::of(&http.ask("GET", "db/creds/app", "").await?)?;
             let body = match revoke.starts_with("auth") {
@@ -61,19 +61,19 @@ fn revocations_end_users_while_expiration_is_held() {
             let revoked = http.with(root.expose()).ask("POST", revoke, &body).await?;
             revoked.must_be(204)?;
             no_user_is_left(&database).await?;
-            scenario.say(format!("{revoke} has ended the user"));
+            scenario.say(format!("{revoke} dropped the user"));
         }
 
-        // What expires stays, and is seen, until somebody revokes it.
+        // An expired user remains, and its lease stays visible, until it is revoked explicitly.
         let short = json!({"creation_statements": CREATION, "default_ttl": "2s"});
         role(&mut http, "short", short).await?;
         let user = User::of(&http.ask("GET", "db/creds/short", "").await?)?;
-        until("the lease is shown as ended", BOUND, async || {
+        until("the lease is reported as expired", BOUND, async || {
             let lease = client.lookup_lease(&user.lease).await.map_err(text)?;
-            ensure(lease.expire_time.is_none(), || "it lives".into())
+            ensure(lease.expire_time.is_none(), || "it is still valid".into())
         })
         .await?;
-        ensure(database.users()? == [user.name], || "it wasn't held".into())?;
+        ensure(database.users()? == [user.name], || "the user was dropped during the hold".into())?;
         client.revoke_lease(&user.lease).await.map_err(text)?;
         ensure(database.users()?.is_empty(), || {
             "the user has outlived its revocation".into()

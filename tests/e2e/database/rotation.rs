@@ -1,13 +1,14 @@
-//! Passwords that stay and are changed: whatever breaks off, the right one is known.
+//! Rotation of root and static role passwords. Tenure always knows the valid password, whatever is
+//! interrupted.
 
 use super::{broken_off::making, *};
 use crate::run;
 
-/// Sets a password, and takes two seconds for it.
+/// A rotation statement that takes two seconds.
 const SLOW: &str = r#"ALTER ROLE "{{name}}" PASSWORD '{{password}}'; SELECT pg_sleep(2)"#;
 const ROTATE: &str = "db/rotate-root/pg";
 
-/// Waits until a call is answered with this status.
+/// Repeats a call until it returns `status`.
 async fn answered(http: &mut Http, (method, path): (&str, &str), status: u16) -> Outcome<()> {
     let what = format!("{method} {path}: {status}");
     until(&what, BOUND, async || {
@@ -17,15 +18,14 @@ async fn answered(http: &mut Http, (method, path): (&str, &str), status: u16) ->
     .await
 }
 
-/// Planted bug: who logs in tries the password alone that is known to be right, and not the next one. Caught: no user was
-/// made any more after the active node had died.
+/// After an interrupted rotation, Tenure must try both the old and the new password.
 #[test]
 fn no_admin_password_is_lost() {
     run("database::rotation::no_admin_password", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         http.ask("POST", ROTATE, "").await?.must_be(204)?;
         ensure(!database.admits("admin", "admin-pw"), || {
-            "the old password is good".into()
+            "the old password still works".into()
         })?;
         http.ask("GET", "db/creds/app", "").await?.must_be(200)?;
         let slow = json!({
@@ -35,7 +35,7 @@ fn no_admin_password_is_lost() {
         let written = http.ask("POST", "db/config/pg", &slow.to_string()).await?;
         written.must_be(204)?;
 
-        // The database stands still in the middle, and goes on when it is too late.
+        // The database stalls during the rotation, and resumes after the deadline.
         let root = cluster.root();
         let standby = cluster.standby().await?;
         let mut caller = Http::to(&cluster, standby, root.expose()).await?;
@@ -46,10 +46,10 @@ fn no_admin_password_is_lost() {
         database.signal(&pid, false)?;
         ensure(answer.status == 503, || format!("{answer:?}"))?;
         answered(&mut http, ("GET", "db/creds/app"), 200).await?;
-        scenario.say("the old password is known after the database stood still");
+        scenario.say("the old password is used after the database stalled");
         answered(&mut http, ("POST", ROTATE), 204).await?;
 
-        // The active node dies in the middle, and the database goes on.
+        // The active node dies during the rotation, and the database completes it.
         let active = cluster.wait_active().await?;
         let mut caller = Http::to(&cluster, active, root.expose()).await?;
         let asked = tokio::spawn(async move { caller.ask("POST", ROTATE, "").await });
@@ -58,22 +58,22 @@ fn no_admin_password_is_lost() {
         let answer = asked.await.map_err(text)?;
         ensure(answer.is_err(), || format!("{answer:?}"))?;
         let next = cluster.wait_active_but(&[active]).await?;
-        until("the database has done it", BOUND, async || {
+        until("the database has finished the rotation", BOUND, async || {
             let busy = "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
             ensure(database.sql(busy)?.is_empty(), || "not yet".into())
         })
         .await?;
         let mut http = Http::to(&cluster, next, root.expose()).await?;
         answered(&mut http, ("GET", "db/creds/app"), 200).await?;
-        scenario.say("the new password is known after the active node died");
+        scenario.say("the new password is used after the active node died");
         answered(&mut http, ("POST", ROTATE), 204).await?;
         let made = http.ask("GET", "db/creds/app", "").await?;
         made.must_be(200).map(drop)
     });
 }
 
-/// Planted bug: an attempt draws a password of its own though one before it has told the database another. Caught:
-/// another one was set.
+/// Fails if a retried rotation generates a new password instead of reusing the one that it already
+/// sent to the database.
 #[test]
 fn a_static_role_has_a_new_password_now_and_then() {
     run("database::rotation::a_static_role", async |scenario| {
@@ -98,7 +98,7 @@ fn a_static_role_has_a_new_password_now_and_then() {
             })
             .to_string()
         };
-        // It takes over users that are there.
+        // A static role requires an existing user.
         let nobody = role("nobody-knows", SLOW);
         let refused = http.ask("POST", "db/static-roles/none", &nobody).await?;
         refused.must_be(400)?;
@@ -111,35 +111,36 @@ fn a_static_role_has_a_new_password_now_and_then() {
             .await?;
         written.must_be(204)?;
         ensure(!database.admits("report", "first"), || {
-            "the first password is good".into()
+            "the first password still works".into()
         })?;
         let known = http.ask("GET", "db/static-creds/report", "").await?;
         let known = known.must_be(200)?.text("/data/password")?;
         ensure(database.admits("report", &known), || {
-            "its password is refused".into()
+            "the returned password is rejected".into()
         })?;
 
-        // The active node dies while the next one is set, which is due by itself.
+        // The active node dies during the next scheduled rotation.
         making(&database).await?;
         let mut http = fail_over(&mut cluster).await?;
         scenario.say("the active node died while a password was changed");
         let last = "SELECT password FROM rotations ORDER BY at DESC LIMIT 1";
-        let begun = until("the database has done it", BOUND, async || {
+        let begun = until("the database has finished the rotation", BOUND, async || {
             match database.sql(last)? {
                 password if password != known => Ok(password),
                 _ => Err("not yet".to_owned()),
             }
         })
         .await?;
-        // Whoever goes on with it sets the same one, and changes it again when that is due.
+        // The next active node completes the rotation with the same password, and then continues
+        // the schedule.
         let shown = until("the password is known", BOUND, async || {
             let shown = http.ask("GET", "db/static-creds/report", "").await?;
             let shown = shown.must_be(200)?.text("/data/password")?;
-            ensure(database.admits("report", &shown), || "it is refused".into())?;
+            ensure(database.admits("report", &shown), || "it is rejected".into())?;
             Ok::<_, String>(shown)
         })
         .await?;
-        ensure(shown == begun, || "another one was set".into())?;
+        ensure(shown == begun, || "a different password was set".into())?;
         until("it is changed again", BOUND, async || {
             let shown = http.ask("GET", "db/static-creds/report", "").await?;
             let shown = shown.must_be(200)?.text("/data/password")?;
@@ -154,7 +155,7 @@ fn a_static_role_has_a_new_password_now_and_then() {
         })?;
         let password = shown.text("/data/password")?;
         ensure(database.admits("report", &password), || {
-            "the one that was asked for is refused".into()
+            "the manually rotated password is rejected".into()
         })
     });
 }

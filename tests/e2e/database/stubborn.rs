@@ -1,4 +1,5 @@
-//! Users that are hard to end, and some that must not be made: what a role's statements say is up to people.
+//! Operators write the role statements, so some users are hard to revoke and others must not be
+//! created.
 
 use super::*;
 use crate::run;
@@ -21,7 +22,7 @@ fn who_can_not_be_ended_holds_up_nobody() {
                 http.ask("GET", "db/creds/app", "").await?.must_be(200)?;
             }
             let refused = http.ask("POST", PREFIX, "").await?.must_be(400)?;
-            scenario.say(format!("one can't be ended: {refused:?}"));
+            scenario.say(format!("one user cannot be revoked: {refused:?}"));
             until("the others are gone", BOUND, async || {
                 match database.users()? {
                     users if users == [stuck.name.as_str()] => Ok(()),
@@ -32,8 +33,8 @@ fn who_can_not_be_ended_holds_up_nobody() {
             ensure(!database.admits(&stuck.name, &stuck.password), || {
                 "it can log in".into()
             })?;
-            // Others are made, and it ends once that is possible.
-            until("users are made", BOUND, async || {
+            // New users can be created, and the stuck one is revoked once that is possible.
+            until("users are created", BOUND, async || {
                 let answer = http.ask("GET", "db/creds/app", "").await?;
                 answer.must_be(200).map(drop)
             })
@@ -51,8 +52,9 @@ fn what_statements_say_leaves_no_user() {
         "database::stubborn::what_statements_say",
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
-            // Its own members can't be taken over before they leave it.
-            // From PostgreSQL 16 on, the admin is a member of the users it creates, so they cannot be its members.
+            // The admin cannot take over a user that is its own member until that membership is
+            // revoked. From PostgreSQL 16 on, the admin is a member of the users it creates, so
+            // they cannot be its members.
             let member = match database.needs_admin_option()? {
                 true => CREATION.to_owned(),
                 false => format!("{CREATION}; GRANT admin TO \"{{{{name}}}}\""),
@@ -74,16 +76,17 @@ fn what_statements_say_leaves_no_user() {
             .await?;
             http.ask("POST", PREFIX, "").await?.must_be(204)?;
             ensure(database.users()?.is_empty(), || "it is still there".into())?;
-            let ended = until("its session ends", BOUND, async || {
+            let ended = until("the session is terminated", BOUND, async || {
                 session
                     .try_wait()
                     .map_err(text)?
-                    .ok_or_else(|| "it runs".to_owned())
+                    .ok_or_else(|| "still running".to_owned())
             });
-            ensure(!ended.await?.success(), || "its session ended well".into())?;
-            scenario.say("a member of the connection's own user is gone");
+            ensure(!ended.await?.success(), || "the session completed normally".into())?;
+            scenario.say("a member of the admin role was dropped");
 
-            // While users are there, their connection leads to the same database. (Users belong to all of a server.)
+            // While users exist, the connection's URL can change only with `same_database`. Users
+            // belong to the whole server.
             http.ask("GET", "db/creds/app", "").await?.must_be(200)?;
             let address = database.address;
             let mut moved = json!({
@@ -99,7 +102,7 @@ fn what_statements_say_leaves_no_user() {
             http.ask("POST", PREFIX, "").await?.must_be(204)?;
             no_user_is_left(&database).await?;
 
-            // Without quotes PostgreSQL makes small letters of a name.
+            // PostgreSQL folds an unquoted name to lower case.
             let folded = json!({"creation_statements": CREATION.replace('"', "")});
             role(&mut http, "folded", folded).await?;
             let refused = http.ask("GET", "db/creds/folded", "").await?.must_be(400)?;

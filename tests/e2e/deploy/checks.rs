@@ -1,6 +1,5 @@
-//! What can be told without starting anything: each name, number, path and flag of the manifests,
-//! against the program's own definitions (its command line, its configuration, its bounds). All
-//! that is wrong is collected, so that one run tells the whole.
+//! Static checks of every name, number, path and flag in the manifests against the binary's command
+//! line, configuration and limits. All findings are collected, so that one run reports everything.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -22,30 +21,30 @@ use super::template;
 use super::words::{OF_SERVER, config_path, environment, manual};
 use crate::text;
 
-/// Room in the grace for the store to close, which has no bound of its own.
+/// Time in the grace period for closing the store, which has no timeout of its own.
 const CLOSING_SECONDS: u64 = 20;
-/// A disk may stall for so long, and its pod is not restarted: it would come back sealed.
+/// A disk may stall this long without a pod restart, which would leave the node sealed.
 const SILENCE_SECONDS: u64 = 60;
 
-/// What is wrong.
+/// The problems found so far.
 #[derive(Default)]
 pub struct Findings(pub Vec<String>);
 
 impl Findings {
-    /// Notes the text unless it holds.
+    /// Records `message` unless `condition` is true.
     pub fn expect(&mut self, holds: bool, text: impl FnOnce() -> String) {
         if !holds {
             self.0.push(text());
         }
     }
 
-    /// Notes two values that differ.
+    /// Records a finding if the values differ.
     pub fn same<T: PartialEq + Debug + ?Sized>(&mut self, what: &str, one: &T, other: &T) {
         self.expect(one == other, || format!("{what}: {one:?} and {other:?}"));
     }
 }
 
-/// All checks.
+/// Runs all checks and returns the findings.
 pub fn check(files: &Files) -> Vec<String> {
     let mut found = Findings::default();
     if let Err(reason) = check_all(files, &mut found) {
@@ -74,7 +73,7 @@ fn check_all(files: &Files, found: &mut Findings) -> Outcome<()> {
     Ok(())
 }
 
-/// The configuration that a pod is given, as the server reads it.
+/// Loads a pod's configuration as the server would.
 fn load(manifests: &Manifests, pod: &Pod) -> Outcome<Config> {
     let path = config_path(pod)?;
     let dir = tempfile::tempdir().map_err(text)?;
@@ -88,7 +87,7 @@ fn load(manifests: &Manifests, pod: &Pod) -> Outcome<Config> {
     Config::load(&[file], &environment).map_err(text)
 }
 
-/// A pod's names and ports, against its configuration. Gives the ports by their names.
+/// Checks a pod's names and ports against its configuration. Returns the named ports.
 fn addresses(
     manifests: &Manifests,
     pod: &Pod,
@@ -96,7 +95,7 @@ fn addresses(
     found: &mut Findings,
 ) -> Outcome<BTreeSet<(String, u64)>> {
     let [listener] = &config.listeners[..] else {
-        return Err("the configuration has not one listener".to_owned());
+        return Err("the configuration must have exactly one listener".to_owned());
     };
     let port = |address: Option<std::net::SocketAddr>| address.map_or(0, |a| u64::from(a.port()));
     let clients = listener.edge.address.tcp();
@@ -115,7 +114,7 @@ fn addresses(
         ports.insert((named.0.to_owned(), named.1));
     }
     found.same(
-        "ports of the container, of the configuration",
+        "container ports vs. configuration",
         &ports,
         &wanted,
     );
@@ -126,7 +125,7 @@ fn addresses(
     ];
     for address in every.into_iter().flatten() {
         found.expect(address.ip().is_unspecified(), || {
-            format!("{address}: other pods can't reach it")
+            format!("{address}: unreachable from other pods")
         });
     }
 
@@ -154,7 +153,7 @@ fn addresses(
     Ok(ports)
 }
 
-/// Every path of the configuration and the environment is in the right kind of volume.
+/// Checks that every configured path is in the right kind of volume.
 fn paths(manifests: &Manifests, pod: &Pod, config: &Config, found: &mut Findings) -> Outcome<()> {
     let (volume, rest) = manifests.volume_of(&config.storage.path)?;
     let claims = list(&manifests.set, "/spec/volumeClaimTemplates");
@@ -162,10 +161,10 @@ fn paths(manifests: &Manifests, pod: &Pod, config: &Config, found: &mut Findings
         .iter()
         .any(|claim| claim["metadata"]["name"] == volume.as_str());
     found.expect(claimed, || {
-        format!("data is in {volume}, which no claim keeps")
+        format!("data is in {volume}, which is not a persistent volume claim")
     });
     found.expect(rest.components().count() == 1, || {
-        format!("data is not in a folder right below its volume: {rest:?}")
+        format!("data is not in a directory directly below its volume: {rest:?}")
     });
     let ListenerTls::Files(tls) = &config.listeners[0].edge.tls else {
         return Err("clients are served in plain text".to_owned());
@@ -180,7 +179,7 @@ fn paths(manifests: &Manifests, pod: &Pod, config: &Config, found: &mut Findings
         let (volume, rest) = manifests.volume_of(path)?;
         let secret = &manifests.volume(&volume)?["secret"]["secretName"];
         found.expect(secret == "tenure-tls", || {
-            format!("{} is in no secret", path.display())
+            format!("{} is not in the TLS secret", path.display())
         });
         found.same("key of the secret", &rest, &PathBuf::from(key));
     }
@@ -195,7 +194,7 @@ fn paths(manifests: &Manifests, pod: &Pod, config: &Config, found: &mut Findings
     Ok(())
 }
 
-/// Kubernetes waits longer for the end than the server needs at most.
+/// Checks that the termination grace period exceeds the server's longest shutdown.
 fn grace(manifests: &Manifests, config: &Config, found: &mut Findings) -> Outcome<()> {
     let drains = config
         .listeners
@@ -217,7 +216,8 @@ fn grace(manifests: &Manifests, config: &Config, found: &mut Findings) -> Outcom
     Ok(())
 }
 
-/// Services, budgets and rules mean the pods, and ports that they have.
+/// Checks that services, disruption budgets and scheduling rules select the pods and name existing
+/// ports.
 fn services(
     manifests: &Manifests,
     ports: &BTreeSet<(String, u64)>,
@@ -247,7 +247,8 @@ fn services(
         for port in list(service, "/spec/ports") {
             let target = string(port, "/targetPort")?;
             let number = number(port, "/port")?;
-            // The same number outside and inside: addresses name pods and services alike.
+            // The service and container ports must be equal, because addresses refer to pods and
+            // services interchangeably.
             found.same(
                 "Service: port, targetPort",
                 &Some(&number),
@@ -273,7 +274,8 @@ fn services(
     Ok(())
 }
 
-/// Each probe asks the health listener for what it is about, and waits longer than an answer takes.
+/// Checks that each probe queries the right health service, with a timeout longer than the server's
+/// disk check.
 fn probes(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     let ports = list(manifests.container(), "/ports").iter();
     let mut health = ports.filter(|port| port["name"] == "health");
@@ -289,7 +291,7 @@ fn probes(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
         found.same(&format!("{probe}: service"), asked, service);
         let patience = number(probe_at, "/timeoutSeconds")? * 1_000;
         found.expect(patience > limits::DISK_PROBE_MS_MAX, || {
-            format!("{probe}: {patience} ms are over before the disk is given up")
+            format!("{probe}: its {patience} ms timeout expires before the disk check's")
         });
     }
     let liveness = &manifests.container()["livenessProbe"];
@@ -300,7 +302,7 @@ fn probes(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     Ok(())
 }
 
-/// The probes, and what each asks for.
+/// Each probe and the health service that it must query.
 pub const PROBES: [(&str, &str); 3] = [
     ("startupProbe", SERVICE_LIVE),
     ("livenessProbe", SERVICE_LIVE),

@@ -1,5 +1,5 @@
-//! The files of `deploy/`: their texts, and the manifests in them as Kubernetes reads them. Says
-//! what is written, and judges nothing.
+//! Loads the files in `deploy/` and interprets the manifests as Kubernetes would. Contains no
+//! checks.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,22 +10,21 @@ use tenure_tests::server_cluster::Outcome;
 
 use crate::text;
 
-/// Namespace that the tests put the manifests into; they name none themselves.
+/// The namespace that the tests assume. The manifests do not specify one.
 pub const NAMESPACE: &str = "prod";
 
-/// The folder of the repository.
+/// Returns the repository's root directory.
 pub fn repository() -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     tests.parent().unwrap_or(tests).to_owned()
 }
 
-/// Texts by their paths in the repository. Held apart from the disk, so that a test can plant a
-/// mistake.
+/// File contents by repository path. They are held in memory so that tests can inject mistakes.
 #[derive(Clone)]
 pub struct Files(BTreeMap<String, String>);
 
 impl Files {
-    /// All files of `deploy/`, and what the image is built by.
+    /// Reads the files in `deploy/` and the others that the image build uses.
     pub fn read() -> Outcome<Self> {
         let mut files = BTreeMap::new();
         for folder in ["deploy", "deploy/kubernetes"] {
@@ -44,24 +43,24 @@ impl Files {
         Ok(Self(files))
     }
 
-    /// The same with one passage replaced, which has to be there.
+    /// Returns a copy with `from` replaced by `to`. Fails if `from` is not in the file.
     pub fn planted(&self, file: &str, from: &str, to: &str) -> Outcome<Self> {
         let before = self.get(file)?;
         if !before.contains(from) {
-            return Err(format!("{file} doesn't hold {from:?}"));
+            return Err(format!("{file} does not contain {from:?}"));
         }
         let mut files = self.clone();
         files.0.insert(file.to_owned(), before.replace(from, to));
         Ok(files)
     }
 
-    /// A file's text.
+    /// Returns a file's contents.
     pub fn get(&self, file: &str) -> Outcome<&str> {
         let text = self.0.get(file).map(String::as_str);
         text.ok_or_else(|| format!("there is no {file}"))
     }
 
-    /// Every document of the manifests.
+    /// Returns every YAML document in the manifests.
     pub fn documents(&self) -> Outcome<Vec<Value>> {
         let mut documents = Vec::new();
         for (name, text) in &self.0 {
@@ -75,69 +74,69 @@ impl Files {
     }
 }
 
-/// The string at a JSON pointer.
+/// Returns the string at a JSON pointer.
 pub fn string<'a>(value: &'a Value, pointer: &str) -> Outcome<&'a str> {
     let found = value.pointer(pointer).and_then(Value::as_str);
-    found.ok_or_else(|| format!("there is no text at {pointer}"))
+    found.ok_or_else(|| format!("there is no string at {pointer}"))
 }
 
-/// The number at a JSON pointer.
+/// Returns the number at a JSON pointer.
 pub fn number(value: &Value, pointer: &str) -> Outcome<u64> {
     let found = value.pointer(pointer).and_then(Value::as_u64);
     found.ok_or_else(|| format!("there is no number at {pointer}"))
 }
 
-/// The list at a JSON pointer; empty where there is none.
+/// Returns the array at a JSON pointer, or an empty slice.
 pub fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     let found = value.pointer(pointer).and_then(Value::as_array);
     found.map_or(&[], Vec::as_slice)
 }
 
-/// The manifests, with the stateful set at hand.
+/// The parsed manifests.
 pub struct Manifests {
     documents: Vec<Value>,
-    /// The stateful set.
+    /// The `StatefulSet`.
     pub set: Value,
 }
 
 impl Manifests {
-    /// Reads them.
+    /// Parses the manifests.
     pub fn of(files: &Files) -> Outcome<Self> {
         let documents = files.documents()?;
         let mut sets = documents.iter().filter(|one| one["kind"] == "StatefulSet");
         match (sets.next().cloned(), sets.next()) {
             (Some(set), None) => Ok(Self { documents, set }),
-            _ => Err("there is not one StatefulSet".to_owned()),
+            _ => Err("expected exactly one StatefulSet".to_owned()),
         }
     }
 
-    /// All of a kind.
+    /// Returns all resources of a kind.
     pub fn kind<'a>(&'a self, kind: &str) -> impl Iterator<Item = &'a Value> {
         self.documents.iter().filter(move |one| one["kind"] == kind)
     }
 
-    /// The one of a kind and a name.
+    /// Returns the resource with this kind and name.
     pub fn one(&self, kind: &str, name: &str) -> Outcome<&Value> {
         let found = self.kind(kind).find(|one| one["metadata"]["name"] == name);
         found.ok_or_else(|| format!("there is no {kind} {name}"))
     }
 
-    /// What every pod is made from.
+    /// Returns the pod template.
     pub fn template(&self) -> &Value {
         &self.set["spec"]["template"]
     }
 
-    /// Its only container.
+    /// Returns the pod's only container.
     pub fn container(&self) -> &Value {
         &self.template()["spec"]["containers"][0]
     }
 
-    /// How many pods there are.
+    /// Returns the number of pods.
     pub fn replicas(&self) -> Outcome<u64> {
         number(&self.set, "/spec/replicas")
     }
 
-    /// The pod of an ordinal, as the controller and the kubelet make it.
+    /// Builds the pod with this ordinal, as the controller and the kubelet would.
     pub fn pod(&self, ordinal: u64) -> Outcome<Pod> {
         let name = format!("{}-{ordinal}", string(&self.set, "/metadata/name")?);
         let mut environment: Vec<(String, String)> = Vec::new();
@@ -147,7 +146,7 @@ impl Manifests {
                 Some("metadata.name") => name.clone(),
                 Some("metadata.namespace") => NAMESPACE.to_owned(),
                 Some(other) => return Err(format!("{key}: {other} is not known here")),
-                // $(NAME) stands for variables that were set before it.
+                // `$(NAME)` expands to an earlier variable.
                 None => environment
                     .iter()
                     .fold(string(variable, "/value")?.to_owned(), |value, (k, v)| {
@@ -165,7 +164,7 @@ impl Manifests {
         })
     }
 
-    /// Where a volume is mounted: its name by its folder.
+    /// Returns the volume names by mount path.
     pub fn mounts(&self) -> Outcome<BTreeMap<PathBuf, String>> {
         let mounts = list(self.container(), "/volumeMounts").iter();
         mounts
@@ -176,7 +175,7 @@ impl Manifests {
             .collect()
     }
 
-    /// The volume that a path is in, and the rest of the path.
+    /// Returns the volume that contains `path`, and the path relative to it.
     pub fn volume_of(&self, path: &Path) -> Outcome<(String, PathBuf)> {
         for (folder, volume) in self.mounts()? {
             if let Ok(rest) = path.strip_prefix(&folder) {
@@ -186,14 +185,14 @@ impl Manifests {
         Err(format!("no volume is mounted at {}", path.display()))
     }
 
-    /// A volume of the pod that isn't made from a claim.
+    /// Returns a pod volume that is not a claim.
     pub fn volume(&self, name: &str) -> Outcome<&Value> {
         let volumes = list(self.template(), "/spec/volumes");
         let found = volumes.iter().find(|volume| volume["name"] == name);
         found.ok_or_else(|| format!("there is no volume {name}"))
     }
 
-    /// The text of a file that a volume gets from a config map.
+    /// Returns the contents of a file in a `ConfigMap` volume.
     pub fn config_text(&self, path: &Path) -> Outcome<&str> {
         let (volume, file) = self.volume_of(path)?;
         let map = string(self.volume(&volume)?, "/configMap/name")?;
@@ -203,18 +202,18 @@ impl Manifests {
     }
 }
 
-/// One pod: what its process is started with.
+/// The arguments and environment of a pod's process.
 pub struct Pod {
-    /// Its name, which is its host name.
+    /// The pod's name, which is also its host name.
     pub name: String,
-    /// The words after the image's entry point.
+    /// The arguments after the image's entry point.
     pub arguments: Vec<String>,
-    /// Its environment.
+    /// The environment variables.
     pub environment: Vec<(String, String)>,
 }
 
 impl Pod {
-    /// A variable of its environment; empty if it isn't set.
+    /// Returns an environment variable, or an empty string if it is not set.
     pub fn variable(&self, name: &str) -> &str {
         let found = self.environment.iter().find(|(key, _)| key == name);
         found.map_or("", |(_, value)| value)

@@ -1,5 +1,5 @@
-//! The Dockerfile, against the repository and the manifests. Docker itself isn't needed: what it
-//! would only find out at the end of a long build is looked up here.
+//! Checks the Dockerfile against the repository and the manifests, without Docker. This catches
+//! mistakes that would otherwise appear only at the end of a long build.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,7 +10,7 @@ use super::checks::Findings;
 use super::files::{Files, Manifests, list, repository, string};
 use crate::text;
 
-/// Shared libraries that the image has: glibc, libgcc and libstdc++.
+/// The shared libraries in the image: glibc, libgcc and libstdc++.
 pub const LIBRARIES: &[&str] = &[
     "ld-linux-x86-64.so.2",
     "ld-linux-aarch64.so.1",
@@ -23,7 +23,7 @@ pub const LIBRARIES: &[&str] = &[
     "libstdc++.so.6",
 ];
 
-/// The instructions, with continued lines joined.
+/// Parses the instructions, joining continued lines.
 fn instructions(dockerfile: &str) -> Vec<(String, String)> {
     let lines = dockerfile
         .lines()
@@ -56,7 +56,7 @@ pub fn check(files: &Files, manifests: &Manifests, found: &mut Findings) -> Outc
     found.same("fsGroup, runAsGroup", volumes, &security["runAsGroup"]);
     let number = user.split(':').next().and_then(|id| id.parse::<u32>().ok());
     found.expect(number.is_some_and(|id| id > 0), || {
-        format!("USER {user} is no number above 0")
+        format!("USER {user} is not a non-zero numeric ID")
     });
 
     let ports: BTreeSet<String> = list(manifests.container(), "/ports")
@@ -70,14 +70,14 @@ pub fn check(files: &Files, manifests: &Manifests, found: &mut Findings) -> Outc
     let entry: Vec<String> =
         serde_json::from_str(&of(last, "ENTRYPOINT").join(" ")).map_err(text)?;
     let [entry] = &entry[..] else {
-        return Err("the ENTRYPOINT is not one word".to_owned());
+        return Err("the ENTRYPOINT must have exactly one element".to_owned());
     };
     let copied = of(last, "COPY");
     let copied = copied.iter().filter(|line| line.ends_with(entry.as_str()));
     found.expect(copied.count() == 1, || {
         format!("no COPY puts the entry point {entry} there")
     });
-    // `kubectl exec … -- tenure` finds it by the image's PATH.
+    // `kubectl exec … -- tenure` needs the binary on the image's `PATH`.
     found.expect(entry == "/usr/local/bin/tenure", || {
         format!("{entry} is not on PATH as tenure")
     });
@@ -96,10 +96,11 @@ pub fn check(files: &Files, manifests: &Manifests, found: &mut Findings) -> Outc
     Ok(())
 }
 
-/// The builder and the image have the same glibc, and the builder a Rust that is new enough.
+/// Checks that both stages use the same Debian release, and so the same glibc, and that the builder
+/// has the required Rust version.
 fn same_debian(build: &[String], last: &[String], found: &mut Findings) -> Outcome<()> {
     let (Some(build), Some(last)) = (build.first(), last.first()) else {
-        return Err("the Dockerfile has not two stages".to_owned());
+        return Err("the Dockerfile must have two stages".to_owned());
     };
     let fits = build.contains("-trixie") && last.contains("-debian13:");
     found.expect(fits, || {
@@ -117,7 +118,8 @@ fn same_debian(build: &[String], last: &[String], found: &mut Findings) -> Outco
     Ok(())
 }
 
-/// The builder installs what `.ci/setup` would, and nothing that only tests need.
+/// Checks that the builder installs the same packages as `.ci/setup`, without those that only tests
+/// need.
 fn packages(files: &Files, runs: &[String], found: &mut Findings) -> Outcome<()> {
     let setup = files.get(".ci/setup")?;
     let mut wanted = BTreeSet::new();
@@ -144,7 +146,7 @@ fn packages(files: &Files, runs: &[String], found: &mut Findings) -> Outcome<()>
     Ok(())
 }
 
-/// What the build needs is in the repository, and not ignored.
+/// Checks that everything the build needs exists and is not in `.dockerignore`.
 fn sources(files: &Files, found: &mut Findings) -> Outcome<()> {
     let ignored: Vec<&str> = files.get(".dockerignore")?.lines().collect();
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).map_err(text)?;

@@ -1,4 +1,4 @@
-//! Mistakes that the checks have to find: each is planted into the files as they are.
+//! Mistakes that the checks must detect. Each is injected into the real files.
 
 const CONFIG: &str = "deploy/kubernetes/config.yaml";
 const SET: &str = "deploy/kubernetes/statefulset.yaml";
@@ -9,15 +9,15 @@ const BUDGET: &str = "deploy/kubernetes/poddisruptionbudget.yaml";
 const DOCKERFILE: &str = "deploy/Dockerfile";
 const MANUAL: &str = "deploy/README.md";
 
-/// File, what stands there, what is put there, and what the finding has to mention.
+/// The file, the original text, its replacement, and a substring of the expected finding.
 #[rustfmt::skip]
 pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
-    (CONFIG, "[::]:8200", "[::]:8300", "ports of the container"),
-    (CONFIG, "[::]:8202", "[::]:8302", "ports of the container"),
-    (CONFIG, "[::]:8201", "127.0.0.1:8201", "can't reach it"),
+    (CONFIG, "[::]:8200", "[::]:8300", "container ports"),
+    (CONFIG, "[::]:8202", "[::]:8302", "container ports"),
+    (CONFIG, "[::]:8201", "127.0.0.1:8201", "unreachable from other pods"),
     (CONFIG, "health_address", "helth_address", "unknown key"),
     (CONFIG, "tls.key\"", "key.pem\"", "key of the secret"),
-    (CONFIG, "/tenure/data\"", "/tenure\"", "right below"),
+    (CONFIG, "/tenure/data\"", "/tenure\"", "directly below"),
     (CONFIG, "/lib/tenure/", "/lib/vault/", "no volume is mounted"),
     (CONFIG, "tenure-2.", "tenure-3.", "retry_join"),
     (CONFIG, "\"info\"", "\"loud\"", "log_level"),
@@ -27,9 +27,9 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (SET, "service: tenure.ready", "service: ready", "readinessProbe: service"),
     (SET, "              port: 8202", "              port: 8200", "livenessProbe: port"),
     (SET, "timeoutSeconds: 5", "timeoutSeconds: 1", "before the disk"),
-    (SET, "containerPort: 8201", "containerPort: 8211", "ports of the container"),
+    (SET, "containerPort: 8201", "containerPort: 8211", "container ports"),
     (SET, "containerPort: 9200", "containerPort: 9100", "EXPOSE"),
-    (SET, "name: TENURE_CLUSTER_ADDR", "name: TENURE_PEER_ADDR", "no variable of tenure"),
+    (SET, "name: TENURE_CLUSTER_ADDR", "name: TENURE_PEER_ADDR", "not a variable that tenure reads"),
     (SET, "value: $(POD_NAME)\n", "value: tenure\n", "node_id"),
     (SET, "svc:8200", "svc:8201", "api_addr"),
     (SET, "tenure-internal:8201", "tenure-peers:8201", "cluster_addr"),
@@ -46,7 +46,7 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (SET, "Policy: Parallel", "Policy: OrderedReady", "podManagementPolicy"),
     (SET, "type: OnDelete", "type: RollingUpdate", "updateStrategy"),
     (SET, "tenure:0.1.0", "tenure:latest", "not of version"),
-    (SET, "memory: 1Gi", "memory: 512Mi", "strangers can fill"),
+    (SET, "memory: 1Gi", "memory: 512Mi", "request bodies can use"),
     (SET, "serviceName: tenure-internal", "serviceName: tenure", "clusterIP"),
     (SET, "          args:", "          command: [tenure]\n          args:", "entry point"),
     (SET, "topologyKey: kubernetes.io/hostname", "topologyKey: topology.kubernetes.io/zone", "two pods may run"),
@@ -55,24 +55,24 @@ pub const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (SET, "              drop:", "              add: [NET_ADMIN]\n              drop:", "capabilities.add"),
     (SET, "      affinity:", "      hostNetwork: true\n      affinity:", "hostNetwork is true"),
     (SET, "      volumes:", "      volumes:\n        - name: machine\n          hostPath: {path: /}", "hostPath"),
-    (SET, "- name: TENURE_CACERT", "- name: TENURE_TOKEN\n              value: hvs.x\n            - name: TENURE_CACERT", "a secret stands"),
+    (SET, "- name: TENURE_CACERT", "- name: TENURE_TOKEN\n              value: hvs.x\n            - name: TENURE_CACERT", "a secret is written"),
     (SET, "failureThreshold: 6", "failureThreshold: 3", "stalled disk"),
     (SERVICES, "port: 8201", "port: 8200", "Service: port"),
     (SERVICES, "targetPort: peers", "targetPort: peer", "Service: port"),
     (SERVICES, "Addresses: true", "Addresses: false", "publishNotReady"),
     (SERVICES, "    app.kubernetes.io/name: tenure\n  ports", "    app: tenure\n  ports", "selector"),
-    (NETWORK, "port: peers", "port: raft", "NetworkPolicy: port, who"),
-    (NETWORK, "port: metrics", "port: health", "NetworkPolicy: port, who"),
-    (NETWORK, "name: monitoring", "name: default", "NetworkPolicy: port, who"),
-    (NETWORK, "    - ports:\n        - port: grpc", "    - from: [{podSelector: {}}]\n      ports:\n        - port: grpc", "NetworkPolicy: port, who"),
-    (NETWORK, "    # Prometheus.", "    - ports:\n        - port: peers\n    # Prometheus.", "NetworkPolicy: port, who"),
+    (NETWORK, "port: peers", "port: raft", "NetworkPolicy: ports and sources"),
+    (NETWORK, "port: metrics", "port: health", "NetworkPolicy: ports and sources"),
+    (NETWORK, "name: monitoring", "name: default", "NetworkPolicy: ports and sources"),
+    (NETWORK, "    - ports:\n        - port: grpc", "    - from: [{podSelector: {}}]\n      ports:\n        - port: grpc", "NetworkPolicy: ports and sources"),
+    (NETWORK, "    # Prometheus.", "    - ports:\n        - port: peers\n    # Prometheus.", "NetworkPolicy: ports and sources"),
     (NETWORK, "    - Ingress", "    - Egress", "policyTypes"),
-    (NETWORK, "# Who may", "kind: NetworkPolicy\n---\n# Who may", "not one NetworkPolicy"),
-    (REVIEW, "system:auth-delegator", "cluster-admin", "rights in the cluster"),
-    (REVIEW, "    name: tenure\n", "    name: default\n", "rights in the cluster"),
+    (NETWORK, "# Who may", "kind: NetworkPolicy\n---\n# Who may", "exactly one NetworkPolicy"),
+    (REVIEW, "system:auth-delegator", "cluster-admin", "RBAC bindings"),
+    (REVIEW, "    name: tenure\n", "    name: default\n", "RBAC bindings"),
     (BUDGET, "able: 1", "able: 2", "maxUnavailable"),
     (BUDGET, "IfHealthyBudget", "AlwaysAllow", "unhealthyPodEvictionPolicy"),
-    (DOCKERFILE, "USER 65532:65532", "USER nonroot", "no number above 0"),
+    (DOCKERFILE, "USER 65532:65532", "USER nonroot", "not a non-zero numeric ID"),
     (DOCKERFILE, "EXPOSE 8200 ", "EXPOSE 8100 ", "EXPOSE"),
     (DOCKERFILE, "[\"/usr/local/bin/tenure\"]", "[\"/usr/bin/tenure\"]", "entry point"),
     (DOCKERFILE, "-config=", "-config=/", "CMD of the image"),

@@ -1,4 +1,5 @@
-//! `deploy/`: the manifests and the image against the program, at rest and at work.
+//! Checks the manifests and the Dockerfile in `deploy/` against the binary, statically and by
+//! running the pods as processes.
 
 mod checks;
 mod files;
@@ -23,7 +24,7 @@ fn the_files_agree_with_the_program() {
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
-/// Each mistake is found, and the finding says what it is about.
+/// The checks detect each injected mistake, with a message that identifies it.
 #[test]
 fn planted_mistakes_are_found() {
     let files = Files::read().unwrap();
@@ -37,7 +38,7 @@ fn planted_mistakes_are_found() {
     }
 }
 
-/// The image has no other shared libraries than these.
+/// The binary needs only shared libraries that the image provides.
 #[test]
 fn the_image_has_the_libraries_of_the_program() {
     let listed = tenure_tests::command("ldd")
@@ -47,7 +48,7 @@ fn the_image_has_the_libraries_of_the_program() {
     let names = listed
         .lines()
         .filter_map(|line| line.split_whitespace().next());
-    // The vDSO is the kernel's.
+    // The kernel provides the vDSO.
     let files = names.map(|name| name.rsplit('/').next().unwrap_or(name));
     let needed: Vec<&str> = files
         .filter(|name| !name.starts_with("linux-vdso"))
@@ -58,20 +59,20 @@ fn the_image_has_the_libraries_of_the_program() {
     }
 }
 
-/// The pods of the manifests, run as processes: their own arguments, environments and
-/// configuration, with addresses of loopback and folders of the test in place of the cluster's.
+/// Runs the pods as processes, with the manifests' arguments, environment and configuration.
+/// Loopback addresses and test directories replace those of a real cluster.
 #[test]
 fn the_pods_form_a_cluster() {
     run("deploy::the_pods_form_a_cluster", async |scenario| {
         let mut pods = Pods::start(scenario, &Files::read()?)?;
         pods.listen_where_the_manifests_say().await?;
         for index in 0..pods.len() {
-            // Sealed: alive, and not ready.
+            // A sealed pod is live but not ready.
             pods.answer_probes(index, false).await?;
             let (code, said) = pods.tenure(index, &["status"], "")?;
             ensure(code == Some(2), || format!("status: {code:?}: {said}"))?;
         }
-        scenario.say("all listen, alive and sealed");
+        scenario.say("all pods are listening, live and sealed");
         let keys = pods.init()?;
         for index in 0..pods.len() {
             pods.unseal(index, &keys).await?;
@@ -85,12 +86,12 @@ fn the_pods_form_a_cluster() {
     });
 }
 
-/// As in an upgrade: the active node goes within the grace, another one takes over, and it
-/// comes back sealed.
+/// Simulates an upgrade. The active node exits within the grace period, another takes over, and the
+/// first restarts sealed.
 async fn restart_the_active(pods: &mut Pods, keys: &pods::Keys) -> Outcome<()> {
     let active = pods.active(keys)?;
     let end = pods.stop(active)?;
-    ensure(end.success(), || format!("it ended: {end}"))?;
+    ensure(end.success(), || format!("the pod exited with {end}"))?;
     pods.answer_probes((active + 1) % 3, true).await?;
     pods.launch(active).map_err(text)?;
     pods.answer_probes(active, false).await?;

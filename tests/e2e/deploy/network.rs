@@ -1,5 +1,4 @@
-//! Who may connect to which port, as the network's rules say: exactly what the program's ports
-//! are for.
+//! Checks that the `NetworkPolicy` opens each port only to its intended sources.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +8,11 @@ use tenure_tests::server_cluster::Outcome;
 use super::checks::Findings;
 use super::files::{Manifests, list, string};
 
-/// There is one rule, it is about what comes in, and it lets in nobody else.
+/// Checks that there is one ingress policy, which allows exactly the expected traffic.
 pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     let policies: Vec<&Value> = manifests.kind("NetworkPolicy").collect();
     let [policy] = policies[..] else {
-        return Err("there is not one NetworkPolicy".to_owned());
+        return Err("expected exactly one NetworkPolicy".to_owned());
     };
     let spec = &policy["spec"];
     found.same("policyTypes", &spec["policyTypes"], &json!(["Ingress"]));
@@ -23,12 +22,12 @@ pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     let mut allowed = BTreeSet::new();
     for rule in list(policy, "/spec/ingress") {
         let from = match rule.get("from") {
-            // Neither a missing list nor an empty one keeps anybody out.
+            // A missing or empty `from` list allows every source.
             None => vec!["anybody".to_owned()],
             Some(from) if from.as_array().is_some_and(Vec::is_empty) => vec!["anybody".to_owned()],
             Some(_) => list(rule, "/from").iter().map(Value::to_string).collect(),
         };
-        // A rule without ports is about all of them.
+        // A rule without ports applies to all ports.
         if list(rule, "/ports").is_empty() {
             allowed.extend(
                 from.iter()
@@ -50,7 +49,7 @@ pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     ];
     let wanted = wanted.map(|(port, from)| (port.to_owned(), from));
     found.same(
-        "NetworkPolicy: port, who",
+        "NetworkPolicy: ports and sources",
         &allowed,
         &BTreeSet::from(wanted),
     );

@@ -1,6 +1,6 @@
-//! The pods of the manifests as processes of this machine: what the kubelet does with a pod, as far
-//! as a process can tell. Pods keep their ports; each has a loopback address of its own. Run as
-//! root, it gives the processes the user and the volumes the owner that the manifests say.
+//! Runs the manifests' pods as local processes, imitating the kubelet. Pods keep their ports, and
+//! each has its own loopback address. When run as root, it also applies the manifests' user and
+//! volume ownership.
 
 use std::fs::{self, Permissions};
 use std::io::{Read, Write};
@@ -22,25 +22,25 @@ use super::files::{Files, Manifests, NAMESPACE, Pod, list, number, string};
 use super::words::config_path;
 use crate::{ensure, run_with_input, text};
 
-/// What init showed.
+/// The keys that initialization returned.
 pub struct Keys {
     shares: Vec<String>,
     root: String,
 }
 
-/// As whom the processes run, and whose the volumes are.
+/// The user and group of the processes, and the group that owns the volumes.
 struct User {
     user: u32,
     group: u32,
     volumes: u32,
 }
 
-/// The pods.
+/// The running pods.
 pub struct Pods {
     manifests: Manifests,
     pods: Vec<Pod>,
     processes: Vec<Option<Process>>,
-    /// User and groups, if this is root and can choose.
+    /// Set only when the test runs as root.
     user: Option<User>,
     binary: PathBuf,
     dir: PathBuf,
@@ -48,7 +48,7 @@ pub struct Pods {
     starts: usize,
 }
 
-/// The loopback address of a pod: no other test process has it (see `tenure_tests::ports`).
+/// Returns a pod's loopback address, which no other test process uses (see `tenure_tests::ports`).
 fn address(index: usize) -> IpAddr {
     match loopback() {
         IpAddr::V4(own) => {
@@ -61,7 +61,7 @@ fn address(index: usize) -> IpAddr {
 }
 
 impl Pods {
-    /// Fills their volumes and starts them all, as `podManagementPolicy: Parallel` does.
+    /// Populates the volumes and starts all pods at once, as `podManagementPolicy: Parallel` does.
     pub fn start(scenario: &Scenario, files: &Files) -> Outcome<Self> {
         let manifests = Manifests::of(files)?;
         let pods: Outcome<Vec<Pod>> = (0..manifests.replicas()?)
@@ -78,7 +78,7 @@ impl Pods {
             false => None,
         };
         let dir = scenario.dir().to_owned();
-        // Another user must get through to the volumes, and to the program.
+        // The pods' user must be able to reach the volumes and the binary.
         fs::set_permissions(&dir, Permissions::from_mode(0o711)).map_err(text)?;
         let mut binary = tenure_binary()?;
         if user.is_some() {
@@ -107,7 +107,7 @@ impl Pods {
         Ok(all)
     }
 
-    /// How many there are.
+    /// Returns the number of pods.
     pub fn len(&self) -> usize {
         self.pods.len()
     }
@@ -116,7 +116,7 @@ impl Pods {
         self.dir.join(&self.pods[index].name)
     }
 
-    /// A text of the manifests with this machine's addresses and folders in place of the pod's.
+    /// Replaces the pod's addresses and paths in `text` with local ones.
     fn here(&self, index: usize, text: &str) -> Outcome<String> {
         let service = string(&self.manifests.set, "/spec/serviceName")?;
         let mut text = text.to_owned();
@@ -139,12 +139,12 @@ impl Pods {
         Ok(text)
     }
 
-    /// What is in a pod's volumes before it starts: an empty claim, the secret, the config map.
+    /// Creates a pod's volumes: an empty claim, the TLS secret and the config map.
     fn fill_volumes(&self, index: usize, authority: &Authority) -> Outcome<()> {
         for volume in self.manifests.mounts()?.into_values() {
             let folder = self.folder(index).join(volume);
             fs::create_dir_all(&folder).map_err(text)?;
-            // As fsGroup leaves a volume: root's, and the group may write.
+            // Like `fsGroup`, make the volume owned by root and writable by the group.
             self.own(&folder, 0o2770)?;
         }
         let secret = self.folder(index).join("tls");
@@ -170,7 +170,7 @@ impl Pods {
         fs::set_permissions(path, Permissions::from_mode(mode)).map_err(text)
     }
 
-    /// A command with a pod's environment and user.
+    /// Returns a command with a pod's environment and user.
     fn command(&self, index: usize) -> Outcome<Command> {
         let mut command = tenure_tests::command(&self.binary);
         command.current_dir("/");
@@ -178,7 +178,7 @@ impl Pods {
             command.env(name, self.here(index, value)?);
         }
         if let Some(user) = &self.user {
-            // The processes are given no further groups: the volumes' is their own one.
+            // No supplementary groups are set, because the volumes' group is the primary group.
             command.uid(user.user).gid(user.group);
         }
         Ok(command)
@@ -197,7 +197,7 @@ impl Pods {
         Ok(())
     }
 
-    /// SIGTERM, and as long as Kubernetes waits after it.
+    /// Sends SIGTERM and waits as long as Kubernetes would.
     pub fn stop(&mut self, index: usize) -> Outcome<ExitStatus> {
         let grace = number(
             self.manifests.template(),
@@ -207,12 +207,12 @@ impl Pods {
             self.manifests.container(),
             "/lifecycle/preStop/sleep/seconds",
         )?;
-        let process = self.processes[index].as_mut().ok_or("it doesn't run")?;
+        let process = self.processes[index].as_mut().ok_or("the pod is not running")?;
         process.terminate();
         process.wait_exit(Duration::from_secs(grace - pause))
     }
 
-    /// Runs the command line in a pod, as `kubectl exec` does.
+    /// Runs the CLI in a pod, like `kubectl exec`. Returns the exit code and the output.
     pub fn tenure(
         &self,
         index: usize,
@@ -241,7 +241,7 @@ impl Pods {
         Ok((ended.status.code(), said))
     }
 
-    /// Every port of the manifests has a listener, of the kind that its name says.
+    /// Waits until every port in the manifests has a listener, and checks the metrics port.
     pub async fn listen_where_the_manifests_say(&mut self) -> Outcome<()> {
         let ports = list(self.manifests.container(), "/ports").to_vec();
         for index in 0..self.len() {
@@ -251,7 +251,7 @@ impl Pods {
                     if let Some(process) = self.processes[index].as_mut()
                         && let Some(end) = process.exited()
                     {
-                        return Ok(Err(format!("it ended: {end}\n{}", process.log_tail(20))));
+                        return Ok(Err(format!("the pod exited: {end}\n{}", process.log_tail(20))));
                     }
                     TcpStream::connect(at).map(|_| Ok(()))
                 })
@@ -265,7 +265,7 @@ impl Pods {
         Ok(())
     }
 
-    /// Each probe of the manifests gets the answer that it waits for.
+    /// Waits until each probe in the manifests returns the expected status.
     pub async fn answer_probes(&self, index: usize, ready: bool) -> Outcome<()> {
         for (probe, _) in PROBES {
             let at = &self.manifests.container()[probe]["grpc"];
@@ -286,7 +286,7 @@ impl Pods {
         Ok(())
     }
 
-    /// Initialises the cluster in the first pod.
+    /// Initializes the cluster in the first pod.
     pub fn init(&self) -> Outcome<Keys> {
         let (code, said) = self.tenure(0, &["operator", "init", "-format=json"], "")?;
         ensure(code == Some(0), || format!("init: {said}"))?;
@@ -301,9 +301,9 @@ impl Pods {
         })
     }
 
-    /// Brings shares until a pod is open.
+    /// Submits shares until the pod is unsealed.
     pub async fn unseal(&self, index: usize, keys: &Keys) -> Outcome<()> {
-        // A new node first has to find the cluster, by retry_join.
+        // A new node must first find the cluster through `retry_join`.
         until(&format!("pod {index} is unsealed"), SOON, async || {
             for share in &keys.shares[..3] {
                 let (code, said) = self.tenure(index, &["operator", "unseal", "-"], share)?;
@@ -322,7 +322,7 @@ impl Pods {
         serde_json::from_str(&said).map_err(text)
     }
 
-    /// The pod that is active.
+    /// Returns the index of the active pod.
     pub fn active(&self, keys: &Keys) -> Outcome<usize> {
         let peers = self.peers(keys)?;
         let mut all = list(&peers, "/data/config/servers").iter();
@@ -333,10 +333,10 @@ impl Pods {
             .pods
             .iter()
             .position(|pod| active["node_id"] == *pod.name);
-        found.ok_or_else(|| format!("{active} is no pod"))
+        found.ok_or_else(|| format!("{active} is not a pod"))
     }
 
-    /// Waits until the members are the pods, by their names, unsealed and with a vote.
+    /// Waits until every pod is an unsealed voter with the expected name and address.
     pub async fn are_all_voters(&self, keys: &Keys) -> Outcome<()> {
         until::<_, String>("all pods are voters", SOON, async || {
             let peers = self.peers(keys)?;
@@ -344,7 +344,7 @@ impl Pods {
             ensure(peers.len() == self.len(), || format!("{peers:?}"))?;
             for (index, pod) in self.pods.iter().enumerate() {
                 let own = peers.iter().find(|peer| peer["node_id"] == *pod.name);
-                let own = own.ok_or_else(|| format!("{} is no member", pod.name))?;
+                let own = own.ok_or_else(|| format!("{} is not a member", pod.name))?;
                 let at = self.here(index, pod.variable("TENURE_CLUSTER_ADDR"))?;
                 let right = own["voter"] == true
                     && own["sealed"] == false

@@ -1,4 +1,4 @@
-//! What the set makes its pods from: what can't be left to defaults, and what no pod may have.
+//! Checks the pod template for required settings and forbidden privileges.
 
 use serde_json::{Value, json};
 use tenure_edge::limits;
@@ -7,20 +7,20 @@ use tenure_tests::server_cluster::Outcome;
 use super::checks::Findings;
 use super::files::{Manifests, list, string};
 
-/// What a pod needs besides what clients send: its store, its caches, its connections.
+/// The memory that a pod needs apart from request bodies, for storage, caches and connections.
 const BASE_BYTES: u64 = 512 << 20;
-/// A body and the message decoded from it.
+/// Each request is held twice: as its body and as the decoded message.
 const COPIES_OF_BODIES: u64 = 2;
-/// What a variable's name holds whose value is a secret.
+/// Substrings that mark an environment variable as a secret.
 const SECRET_WORDS: [&str; 5] = ["TOKEN", "SECRET", "PASSWORD", "SHARE", "PRIVATE"];
 
-/// All of it.
+/// Runs all checks of the pod template.
 pub fn check(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     rights(manifests, found);
     pods(manifests, found)
 }
 
-/// How the set runs its pods: what can't be left to defaults.
+/// Checks the settings that must not be left at their defaults.
 fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     let (set, pod) = (&manifests.set["spec"], &manifests.template()["spec"]);
     let container = manifests.container();
@@ -86,7 +86,7 @@ fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     memory_holds_the_bodies(container, found)?;
     let budgets: Vec<&Value> = manifests.kind("PodDisruptionBudget").collect();
     found.expect(budgets.len() == 1, || {
-        "there is not one PodDisruptionBudget".into()
+        "expected exactly one PodDisruptionBudget".into()
     });
     for budget in budgets {
         found.same(
@@ -102,11 +102,11 @@ fn pods(manifests: &Manifests, found: &mut Findings) -> Outcome<()> {
     let none = pod["containers"]
         .as_array()
         .is_some_and(|all| all.len() == 1);
-    found.expect(none, || "a pod has not one container".to_owned());
+    found.expect(none, || "a pod must have exactly one container".to_owned());
     Ok(())
 }
 
-/// The account may have tokens reviewed, and nothing else.
+/// Checks that the service account can only create token reviews.
 fn reviews(manifests: &Manifests, account: &str, found: &mut Findings) {
     let rights: Vec<_> = ["ClusterRoleBinding", "RoleBinding", "ClusterRole", "Role"]
         .into_iter()
@@ -124,10 +124,10 @@ fn reviews(manifests: &Manifests, account: &str, found: &mut Findings) {
         "system:auth-delegator",
         [["ServiceAccount", account]]
     ]);
-    found.same("rights in the cluster", &rights, &vec![wanted]);
+    found.same("RBAC bindings", &rights, &vec![wanted]);
 }
 
-/// No pod has rights on its machine, and no secret stands in a manifest.
+/// Checks that no pod has host privileges and that no secret is written in a manifest.
 fn rights(manifests: &Manifests, found: &mut Findings) {
     let (pod, container) = (&manifests.template()["spec"], manifests.container());
     let security = &container["securityContext"];
@@ -152,23 +152,23 @@ fn rights(manifests: &Manifests, found: &mut Findings) {
         let name = variable["name"].as_str().unwrap_or_default();
         let secret = SECRET_WORDS.iter().any(|word| name.contains(word));
         found.expect(!secret || variable.get("value").is_none(), || {
-            format!("{name}: a secret stands in the manifest")
+            format!("{name}: a secret is written in the manifest")
         });
     }
 }
 
-/// A size as Kubernetes writes it.
+/// Parses a Kubernetes quantity of bytes.
 fn bytes(size: &str) -> Outcome<u64> {
     let units = [("Gi", 30), ("Mi", 20), ("Ki", 10), ("", 0)];
     let (number, power) = units
         .iter()
         .find_map(|(unit, power)| Some((size.strip_suffix(unit)?, power)))
         .unwrap_or((size, &0));
-    let number: u64 = number.parse().map_err(|_| format!("{size} is no size"))?;
+    let number: u64 = number.parse().map_err(|_| format!("{size} is not a valid size"))?;
     Ok(number << power)
 }
 
-/// A pod's memory has room for the bodies that strangers may fill it with.
+/// Checks that the memory limit covers the request bodies that unauthenticated clients can send.
 fn memory_holds_the_bodies(container: &Value, found: &mut Findings) -> Outcome<()> {
     let limit = bytes(string(container, "/resources/limits/memory")?)?;
     let bodies = COPIES_OF_BODIES * limits::REQUEST_BODIES_BYTES_MAX as u64;
@@ -176,7 +176,8 @@ fn memory_holds_the_bodies(container: &Value, found: &mut Findings) -> Outcome<(
     let listeners = calls * limits::REQUEST_BYTES_FREE;
     let needed = BASE_BYTES + bodies + listeners as u64;
     found.expect(needed <= limit, || {
-        format!("a memory limit of {limit} bytes is less than the {needed} that strangers can fill")
+        format!("a memory limit of {limit} bytes is less than the {needed} that request bodies \
+             can use")
     });
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The words and variables that the manifests and the manual give to the program, against its own
-//! command line and its help.
+//! Checks the arguments and environment variables in the manifests and in `deploy/README.md`
+//! against the CLI's definition and help.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ pub const OF_SERVER: [&str; 6] = [
     "LOG_LEVEL",
     "LOG_FORMAT",
 ];
-/// The file of `-config`, if the command line accepts the words of the manifest.
+/// Parses a pod's arguments and returns the path given to `-config`.
 pub fn config_path(pod: &Pod) -> Outcome<PathBuf> {
     let words: Vec<&str> = pod.arguments.iter().map(String::as_str).collect();
     let matches = command_line(&words)?;
@@ -29,13 +29,13 @@ pub fn config_path(pod: &Pod) -> Outcome<PathBuf> {
     let mut paths = matches.get_many::<PathBuf>("config").into_iter().flatten();
     match (paths.next(), paths.next()) {
         (Some(path), None) => Ok(path.clone()),
-        _ => Err("there is not one -config".to_owned()),
+        _ => Err("expected exactly one -config".to_owned()),
     }
 }
 
-/// Words after `tenure`, as the program's command line reads them.
+/// Parses the arguments after `tenure` with the CLI's definition.
 fn command_line(words: &[&str]) -> Outcome<clap::ArgMatches> {
-    // One dash before a long flag is as good as two: the program adds the other.
+    // The CLI accepts long flags with one dash, by adding the second.
     let doubled = words.iter().map(|word| match word.strip_prefix('-') {
         Some(rest) if rest.len() > 1 && !rest.starts_with('-') => format!("-{word}"),
         _ => (*word).to_owned(),
@@ -45,7 +45,7 @@ fn command_line(words: &[&str]) -> Outcome<clap::ArgMatches> {
     parsed.map_err(|error| format!("tenure {}: {error}", words.join(" ")))
 }
 
-/// Each variable for Tenure is one that the server or the command line says that it reads.
+/// Checks that every `TENURE_` or `VAULT_` variable appears in the help.
 pub fn environment(pod: &Pod, found: &mut Findings) {
     let mut definition = tenure_cli::definition();
     let mut help = definition.render_long_help().to_string();
@@ -54,7 +54,7 @@ pub fn environment(pod: &Pod, found: &mut Findings) {
         for name in OF_SERVER {
             for prefix in ["TENURE_", "VAULT_"] {
                 found.expect(server.contains(&format!("{prefix}{name}")), || {
-                    format!("`tenure server -help` doesn't tell of {prefix}{name}")
+                    format!("`tenure server -help` does not mention {prefix}{name}")
                 });
             }
         }
@@ -66,12 +66,12 @@ pub fn environment(pod: &Pod, found: &mut Findings) {
     for (name, _) in &pod.environment {
         let ours = name.starts_with("TENURE_") || name.starts_with("VAULT_");
         found.expect(!ours || known.contains(name.as_str()), || {
-            format!("environment: {name} is no variable of tenure")
+            format!("environment: {name} is not a variable that tenure reads")
         });
     }
 }
 
-/// Each command of the manual is one of the program's.
+/// Checks that every `tenure` command in the README parses.
 pub fn manual(manual: &str, found: &mut Findings) {
     let mut code = false;
     let mut count = 0;

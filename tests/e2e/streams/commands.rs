@@ -1,4 +1,4 @@
-//! `tenure lease watch` and `tenure lease keep-alive`, by the program.
+//! The `tenure lease watch` and `tenure lease keep-alive` commands.
 
 use std::process::{Command, Output};
 
@@ -9,10 +9,10 @@ use tenure_tests::{Process, Scenario};
 use super::granted;
 use crate::{ensure, make, run, run_with_input, seconds, text, three, wish};
 
-/// The exit code of a command that Ctrl-C ended.
+/// The exit code after Ctrl-C.
 const INTERRUPTED: i32 = 130;
 
-/// A command line with this token, which knows all nodes.
+/// Builds a CLI command with this token and the addresses of all nodes.
 fn command(
     scenario: &Scenario,
     cluster: &ServerCluster,
@@ -41,7 +41,7 @@ fn said(output: &Output) -> String {
     )
 }
 
-/// The whole lines that a process wrote, as JSON.
+/// Parses each complete output line of a process as JSON.
 fn lines(process: &Process) -> Outcome<Vec<serde_json::Value>> {
     let written = std::fs::read_to_string(process.stdout()).map_err(text)?;
     let whole = written
@@ -52,7 +52,7 @@ fn lines(process: &Process) -> Outcome<Vec<serde_json::Value>> {
         .collect()
 }
 
-/// Each event is a line, once, whoever dies; Ctrl-C ends it; what is gone says what to do.
+/// The command prints each event once, even across a failover, and exits on Ctrl-C.
 #[test]
 fn a_watch_by_the_program() {
     run(
@@ -79,9 +79,9 @@ fn a_watch_by_the_program() {
             client.revoke_lease(&ids[0]).await.map_err(text)?;
             let mut wanted: Vec<_> = ids.iter().map(|id| format!("granted {id}")).collect();
             wanted.push(format!("revoked {}", ids[0]));
-            until("all events are shown", SOON, async || {
+            until("all events are printed", SOON, async || {
                 if let Some(end) = watch.exited() {
-                    return Ok(Err(format!("it ended: {end} {}", watch.log_tail(9))));
+                    return Ok(Err(format!("the command exited: {end} {}", watch.log_tail(9))));
                 }
                 let word = |line: &serde_json::Value, key: &str| {
                     line[key].as_str().unwrap_or_default().to_owned()
@@ -99,7 +99,7 @@ fn a_watch_by_the_program() {
             watch.interrupt();
             let end = watch.wait_exit(SOON)?;
             ensure(end.code() == Some(INTERRUPTED), || end.to_string())?;
-            // A revision that isn't there yet is waited for; a token without the right is told.
+            // A token without permission makes the command fail.
             let without = tenure_client::proto::CreateTokenRequest {
                 no_default_policy: true,
                 ..wish("watcher")
@@ -113,8 +113,7 @@ fn a_watch_by_the_program() {
     );
 }
 
-/// Leases live on as long as the command runs, over the death of the active node; when nothing is
-/// left it says so.
+/// The command keeps leases alive across a failover, and exits once none is left.
 #[test]
 fn leases_kept_alive_by_the_program() {
     run(
@@ -163,7 +162,7 @@ fn leases_kept_alive_by_the_program() {
             let mut wanted = vec![first, second, "token".to_owned()];
             wanted.sort();
             ensure(gone == wanted, || keeping.log_tail(20))?;
-            // Ids come by standard input, too.
+            // Lease IDs can also come from standard input.
             let mut unknown = command(
                 scenario,
                 &cluster,

@@ -1,4 +1,5 @@
-//! Streams end: with their token, however it ends, with the right that they need, with their node.
+//! Streams close when their token expires or is revoked, when they lose their permission, and when
+//! their node is sealed.
 
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ async fn open(cluster: &ServerCluster, node: usize, token: &Secret) -> Outcome<S
     let mut keep_alive = client.keep_alive();
     renew(&mut keep_alive, &lease)
         .await
-        .map_err(|why| format!("a good keep-alive: {why}"))?;
+        .map_err(|why| format!("keep-alive with a valid token: {why}"))?;
     Ok(Streams {
         node,
         watch: opened(watch(&client, "ends", None)).await?,
@@ -43,12 +44,11 @@ async fn renew(keep_alive: &mut KeepAlive, lease: &str) -> Result<(), tenure_cli
     keep_alive.renew(vec![renewal]).await.map(drop)
 }
 
-/// All streams of a token end soon, with the one answer, on every node; after the revocation
-/// nothing is shown to it.
+/// Checks that the token's streams on every node close promptly with `reason`.
 async fn all_end(streams: Vec<Streams>, root: &Client, reason: &str) -> Outcome<()> {
     let began = Instant::now();
-    // Something that a watch which lives on would show: of a foreign token, and it may not see
-    // it; what counts is that the stream has work to do.
+    // Emit an event so that the streams have work to do. It belongs to another token, so they may
+    // not be allowed to see it.
     granted(root, "ends/after", 60).await?;
     for mut open in streams {
         let node = open.node;
@@ -59,7 +59,7 @@ async fn all_end(streams: Vec<Streams>, root: &Client, reason: &str) -> Outcome<
         })?;
         if reason == "INVALID_TOKEN" {
             let error = renew(&mut open.keep_alive, &open.lease).await.err();
-            let error = error.ok_or_else(|| format!("node {node}: a keep-alive lives on"))?;
+            let error = error.ok_or_else(|| format!("node {node}: a keep-alive stream is still open"))?;
             ensure(error.reason() == Some(reason), || {
                 format!("node {node}: {error}")
             })?;
@@ -70,10 +70,8 @@ async fn all_end(streams: Vec<Streams>, root: &Client, reason: &str) -> Outcome<
     })
 }
 
-/// A leaf, a child of a revoked tree, one that expires, one whose policy goes.
-///
-/// Planted bugs: a watch that goes on where its token isn't valid; a caller that isn't looked at
-/// while there is nothing to show. Both caught: open after 2 s, of the leaf, of the deleted policy.
+/// Covers a revoked token, a child of a revoked token, an expired token and a deleted policy. Fails
+/// if a watch rechecks its caller only when it has events to deliver.
 #[test]
 fn with_their_token() {
     run("streams::ends::with_their_token", async |scenario| {
@@ -107,7 +105,7 @@ fn with_their_token() {
             .await
             .map_err(|why| format!("tree: {why}"))?;
 
-        // Long enough to open them all where the machine is busy.
+        // The TTL is long enough to open all streams on a busy machine.
         let (brief, _) = make(&root, request(15)).await?;
         let streams = everywhere(&brief).await?;
         tokio::time::sleep(Duration::from_secs(15)).await;
@@ -115,7 +113,7 @@ fn with_their_token() {
             .await
             .map_err(|why| format!("expiry: {why}"))?;
 
-        // `default` would go on letting it watch its own.
+        // The `default` policy would still allow watching the token's own leases.
         let without = CreateTokenRequest {
             no_default_policy: true,
             ..request(3600)
@@ -129,8 +127,7 @@ fn with_their_token() {
     });
 }
 
-/// Idle streams don't hold up a node that stops, and a sealed node has none; their clients go on
-/// elsewhere.
+/// Sealing a node closes its streams, and clients resume them on another node.
 #[test]
 fn with_their_node() {
     run("streams::ends::with_their_node", async |scenario| {
@@ -141,7 +138,7 @@ fn with_their_node() {
         let mut moving =
             opened(watch(&cluster.client_of(&[standby, third])?, "node", None)).await?;
         cluster.root_at(standby)?.seal().await.map_err(text)?;
-        // The client of one node tries until its deadline.
+        // A client with only this node retries until its deadline.
         let error = end_of(&mut pinned, Duration::from_secs(15)).await?;
         ensure(error.reason() == Some("SEALED"), || error.to_string())?;
         let id = granted(&cluster.root_at(third)?, "node/moved", 60).await?;
@@ -153,7 +150,7 @@ fn with_their_node() {
                 }
             }
         });
-        let shown = shown.await.map_err(|_| "the watch didn't move")??;
+        let shown = shown.await.map_err(|_| "the watch did not resume on another node")??;
         ensure(shown == [format!("granted {id}")], || format!("{shown:?}"))
     });
 }

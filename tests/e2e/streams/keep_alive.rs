@@ -1,5 +1,5 @@
-//! KeepAlive: thousands of leases by one stream, over a failover; what is wrong with one lease
-//! says so and ends nothing; uses are paid.
+//! `KeepAlive`: renewing thousands of leases on one stream across a failover, per-lease errors, and
+//! token use counts.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use super::granted;
 use crate::{ensure, make, run, seconds, text, three, wish};
 
 const LEASES: usize = 2_000;
-/// What each renewal gives them. They are granted with twice that, and would all end during the test
-/// if they weren't renewed.
+/// The TTL that each renewal grants. Leases start with twice this, and would expire during the test
+/// without renewal.
 const TTL: i64 = 15;
 
 fn renewals(ids: &[String]) -> Vec<LeaseRenewal> {
@@ -40,10 +40,8 @@ async fn fill(cluster: &ServerCluster, token: &Secret) -> Outcome<Vec<String>> {
     Ok(ids)
 }
 
-/// One stream keeps 2,000 leases alive past their TTL while the active node is killed.
-///
-/// Planted bug: answers without the write. Caught: the first was gone soon. (Leases of a minute had let
-/// it through.)
+/// One stream keeps 2,000 leases alive past their TTL while the active node is killed. Fails if
+/// renewals are acknowledged without being committed.
 #[test]
 fn thousands_over_a_failover() {
     run(
@@ -79,7 +77,7 @@ fn thousands_over_a_failover() {
                 .count_leases("fleet")
                 .await
                 .map_err(text)?;
-            ensure(count == LEASES as u64, || format!("{count} live"))?;
+            ensure(count == LEASES as u64, || format!("{count} leases remain"))?;
             let (mut rows, mut page_token) = (Vec::new(), String::new());
             loop {
                 let page = cluster
@@ -103,8 +101,8 @@ fn thousands_over_a_failover() {
     );
 }
 
-/// Foreign, unknown, ended, not renewable, named twice, no id at all: each is answered, in order,
-/// and the others are renewed. Each message costs a use.
+/// Revoked, foreign, non-renewable, malformed and duplicate lease IDs each get their own error, in
+/// order, and the others are renewed. Each message consumes one use of the token.
 #[test]
 fn one_by_one() {
     run("streams::keep_alive::one_by_one", async |scenario| {
@@ -166,7 +164,7 @@ fn one_by_one() {
             .renew(renewals(&[id]))
             .await
             .err()
-            .ok_or("a use too many")?;
+            .ok_or("a token was used beyond its limit")?;
         ensure(error.reason() == Some("INVALID_TOKEN"), || {
             error.to_string()
         })

@@ -1,5 +1,5 @@
-//! Clients work, the active node is killed and comes back, and what a watch has shown is compared
-//! with what the clients were told.
+//! Compares a watch's events with the responses that clients received, while the active node is
+//! killed and restarted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use tokio::time::{sleep, timeout};
 use super::{granted, opened, watch};
 use crate::{ensure, run, text, three};
 
-/// What a client was told about one lease of its.
+/// The outcomes that a client observed for one lease.
 #[derive(Default)]
 struct Life {
     renewed: usize,
-    /// Renewals whose fate it wasn't told.
+    /// Renewals with an unknown outcome.
     perhaps_renewed: usize,
     revoked: bool,
     perhaps_revoked: bool,
@@ -31,7 +31,7 @@ async fn work(client: Client, number: usize, stop: Arc<AtomicBool>) -> BTreeMap<
     let mut count = 0;
     while !stop.load(Ordering::Relaxed) {
         count += 1;
-        // A grant whose fate isn't told has no id to compare: its events are left aside.
+        // A grant with an unknown outcome has no lease ID, so its events are not compared.
         let Ok(id) = granted(&client, &format!("ledger/{number}/{count}"), 3600).await else {
             sleep(Duration::from_millis(20)).await;
             continue;
@@ -77,10 +77,10 @@ fn read(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<LeaseEvent>>> {
     })
 }
 
-/// Three watches, each preferring another node, while the active node is killed twice: each shows
-/// every event once, in order, and all show the same.
+/// Three watches, each preferring a different node, run while the active node is killed twice. All
+/// deliver the same events, once each and in order.
 ///
-/// Planted bug: a watch that resumes one revision too late. Caught: a renewal wasn't shown.
+/// Fails if a watch resumes one revision too late.
 #[test]
 fn nothing_is_lost_or_shown_twice() {
     run(
@@ -125,18 +125,18 @@ fn nothing_is_lost_or_shown_twice() {
             for watch in watches {
                 let seen = timeout(Duration::from_secs(60), watch).await;
                 shown.push(
-                    seen.map_err(|_| "a watch doesn't reach the end")?
+                    seen.map_err(|_| "a watch did not reach the final event")?
                         .map_err(text)??,
                 );
             }
             for (number, seen) in shown.iter().enumerate() {
                 compare(seen, &lives).map_err(|why| format!("watch {number}: {why}"))?;
                 ensure(*seen == shown[0], || {
-                    format!("watch {number} shows something else")
+                    format!("watch {number} delivered different events")
                 })?;
             }
             scenario.say(format!(
-                "{} leases, {} events, thrice",
+                "{} leases, {} events on each of three watches",
                 lives.len(),
                 shown[0].len()
             ));
@@ -159,14 +159,14 @@ fn compare(seen: &[LeaseEvent], lives: &BTreeMap<String, Life>) -> Outcome<()> {
     for (id, life) in lives {
         let count = counts
             .get(id.as_str())
-            .ok_or_else(|| format!("{id} isn't shown"))?;
+            .ok_or_else(|| format!("{id} has no events"))?;
         let [_, granted, renewed, expired, revoked] = *count;
         let renewals = life.renewed..=life.renewed + life.perhaps_renewed;
         let ends = usize::from(life.revoked)..=usize::from(life.revoked || life.perhaps_revoked);
         let fits =
             granted == 1 && expired == 0 && renewals.contains(&renewed) && ends.contains(&revoked);
         ensure(fits, || {
-            format!("{id}: {count:?}, {renewals:?} renewals, {ends:?} ends")
+            format!("{id}: {count:?}, expected {renewals:?} renewals and {ends:?} revocations")
         })?;
     }
     let twice = seen

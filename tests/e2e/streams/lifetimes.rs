@@ -1,4 +1,4 @@
-//! The agent's part that keeps tokens and leases alive, against a cluster of real processes.
+//! The agent's `Lifetimes`, which renews tokens and leases, against a real cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use tokio::time::{Instant, timeout};
 use super::granted;
 use crate::{ensure, make, run, seconds, text, three, wish};
 
-/// Tokens, with a lease each.
+/// Number of tokens, each with one lease.
 const MANY: usize = 10_000;
-/// How long they live: less than the test takes once all are there.
+/// Their TTL, which is shorter than the time the test waits after creating them.
 const TTL: i64 = 120;
 
 fn given(asked_at: std::time::Instant, ttl: i64) -> GivenLife {
@@ -27,7 +27,7 @@ fn given(asked_at: std::time::Instant, ttl: i64) -> GivenLife {
     }
 }
 
-/// Makes a token with a lease, and keeps both.
+/// Creates a token with a lease, and registers both for renewal.
 async fn keep_one(
     root: &Client,
     lifetimes: &Lifetimes,
@@ -48,7 +48,7 @@ async fn keep_one(
     Ok((token, accessor, lease))
 }
 
-/// Waits until this has ended, and says how long that took.
+/// Waits until `wanted` is reported as gone, and returns how long that took.
 async fn ended(lifetimes: &Lifetimes, wanted: &Renewable) -> Outcome<Duration> {
     let began = Instant::now();
     let reading = async {
@@ -60,14 +60,13 @@ async fn ended(lifetimes: &Lifetimes, wanted: &Renewable) -> Outcome<Duration> {
         }
     };
     let read = timeout(SOON, reading).await;
-    read.map_err(|_| format!("the end of {wanted:?} isn't told"))?;
+    read.map_err(|_| format!("{wanted:?} was not reported as gone"))?;
     Ok(began.elapsed())
 }
 
-/// Whatever ends through anybody is told at once, long before a renewal; the rest is renewed past its life, without a
-/// login, too: then one of the tokens opens the streams, and another one when that has ended.
-///
-/// Planted bug: no watch. Caught.
+/// A revocation through any node is reported through the watch, long before the next renewal.
+/// Everything else is renewed past its TTL. Without a login, one of the tokens opens the streams,
+/// and another takes over when it is revoked.
 #[test]
 fn what_ends_anywhere_is_told() {
     let name = "streams::lifetimes::what_ends_anywhere_is_told";
@@ -81,20 +80,20 @@ fn what_ends_anywhere_is_told() {
         for number in 0..6 {
             kept.push(keep_one(&root, &lifetimes, &format!("ends/{number}"), 12).await?);
         }
-        // Before a renewal could find it out: the first comes after a third of the life.
+        // The report must come before the first renewal, which is due after a third of the TTL.
         let first_renewal = Duration::from_millis(3_900);
-        // The last ones first: the one that opened the streams is revoked at the end.
+        // Revoke in reverse order, so that the token that opened the streams goes last.
         for (index, (token, accessor, lease)) in kept.iter().enumerate().take(5).rev() {
             let through = cluster.root_at(index % 3)?;
             through.revoke_lease(lease).await.map_err(text)?;
             let took = ended(&lifetimes, &Renewable::Lease(lease.clone())).await?;
             ensure(took < first_renewal, || {
-                format!("lease {index}: told after {took:?}")
+                format!("lease {index}: reported after {took:?}")
             })?;
             through.revoke_token(token).await.map_err(text)?;
             let took = ended(&lifetimes, &Renewable::NamedToken(accessor.clone())).await?;
             ensure(took < first_renewal, || {
-                format!("token {index}: told after {took:?}")
+                format!("token {index}: reported after {took:?}")
             })?;
         }
         let (token, _, lease) = &kept[5];
@@ -104,7 +103,7 @@ fn what_ends_anywhere_is_told() {
     });
 }
 
-/// 10,000 tokens with a lease each live past their lives, though the active node is killed meanwhile.
+/// 10,000 tokens with one lease each are renewed past their TTL, while the active node is killed.
 #[test]
 #[ignore = "takes minutes"]
 fn ten_thousand_live_over_a_failover() {
@@ -123,7 +122,7 @@ fn ten_thousand_live_over_a_failover() {
                 loop {
                     let (kept, change) = lifetimes.next().await;
                     if let RenewalEvent::Gone { reason } = change {
-                        return format!("{kept:?} has ended: {reason}");
+                        return format!("{kept:?} is gone: {reason}");
                     }
                 }
             })
@@ -137,17 +136,17 @@ fn ten_thousand_live_over_a_failover() {
             }
         })
         .await?;
-        scenario.say(format!("{MANY} are there after {:?}", began.elapsed()));
+        scenario.say(format!("created {MANY} in {:?}", began.elapsed()));
         let active = cluster.wait_active().await?;
         cluster.node_mut(active)?.kill();
         scenario.say("the active node is killed");
         let all_there = Instant::now();
         let count = async || root.count_leases("many").await.map_err(text);
         until(
-            "all have lived longer than they were given",
+            "all have outlived their TTL",
             BOUND,
             async || {
-                ensure(!reader.is_finished(), || "one has ended".into())?;
+                ensure(!reader.is_finished(), || "one is gone".into())?;
                 let lived = all_there.elapsed() > Duration::from_secs(TTL.unsigned_abs() + 10);
                 ensure(lived, || "not yet".into())
             },
@@ -155,10 +154,10 @@ fn ten_thousand_live_over_a_failover() {
         .await?;
         let count = count().await?;
         ensure(!reader.is_finished() && count == MANY as u64, || {
-            format!("{count} live")
+            format!("{count} leases remain")
         })
     });
 }
 
-/// How long the test waits for a life to pass.
+/// The timeout for waiting out the TTL.
 const BOUND: Duration = Duration::from_secs(200);

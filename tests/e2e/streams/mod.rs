@@ -1,5 +1,5 @@
-//! Watch and KeepAlive against real processes: nothing is lost or shown twice, whichever node
-//! dies, and no stream outlives its token.
+//! `Watch` and `KeepAlive` on real nodes. No event is lost or duplicated when a node dies, and no
+//! stream outlives its token.
 
 mod commands;
 mod ends;
@@ -22,8 +22,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::{seconds, text};
 
-/// A stream of a revoked token ends within so long; it looks at its token every 250 ms, and this
-/// machine may be busy.
+/// A revoked token's stream closes within this time. The node checks the token every 250 ms, and
+/// the machine may be busy.
 const ENDS_WITHIN: Duration = Duration::from_secs(2);
 
 pub async fn granted(client: &Client, path: &str, ttl: i64) -> Outcome<String> {
@@ -37,7 +37,7 @@ pub async fn granted(client: &Client, path: &str, ttl: i64) -> Outcome<String> {
     Ok(granted.lease_id)
 }
 
-/// A watch of a prefix, from now on or from a revision on.
+/// Creates a watch on a prefix, starting now or at `start_revision`.
 pub fn watch(client: &Client, prefix: &str, start_revision: Option<u64>) -> Watch {
     client.watch(WatchRequest {
         prefix: prefix.to_owned(),
@@ -46,13 +46,13 @@ pub fn watch(client: &Client, prefix: &str, start_revision: Option<u64>) -> Watc
     })
 }
 
-/// Opens it: what happens from here on is shown.
+/// Waits for the watch's first message, after which it reports every event.
 pub async fn opened(mut watch: Watch) -> Outcome<Watch> {
     watch.next().await.map_err(text)?;
     Ok(watch)
 }
 
-/// Reads events until there are so many.
+/// Reads until at least `count` events have arrived.
 pub async fn events(watch: &mut Watch, count: usize) -> Outcome<Vec<LeaseEvent>> {
     let mut seen = Vec::new();
     let end = Instant::now() + SOON;
@@ -66,7 +66,7 @@ pub async fn events(watch: &mut Watch, count: usize) -> Outcome<Vec<LeaseEvent>>
     Ok(seen)
 }
 
-/// Reads until the watch ends, and says how.
+/// Reads until the watch fails, and returns the error.
 pub async fn end_of(watch: &mut Watch, within: Duration) -> Outcome<Error> {
     let reading = async {
         loop {
@@ -76,10 +76,10 @@ pub async fn end_of(watch: &mut Watch, within: Duration) -> Outcome<Error> {
         }
     };
     let ended = timeout(within, reading).await;
-    ended.map_err(|_| format!("the watch is open after {within:?}"))
+    ended.map_err(|_| format!("the watch is still open after {within:?}"))
 }
 
-/// What happened, and to what, in short.
+/// Describes an event's kind and subject in a few words.
 fn short(event: &LeaseEvent) -> String {
     let kind = match event.kind() {
         LeaseEventKind::Unspecified => "unspecified",

@@ -1,4 +1,4 @@
-//! Streams that act for tokens which they name: those of an agent, which keeps what services have.
+//! Streams that act for other tokens named in their requests, as the agent does for its services.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use super::{granted, opened, shorts};
 use crate::secrecy::{Canaries, are_written_nowhere};
 use crate::{audit, ensure, make, run, start, text, three, wish};
 
-/// What ends is told within so long.
+/// A revocation is reported within this time.
 const TOLD_WITHIN: Duration = Duration::from_secs(1);
 
-/// May put something on lease; all else is granted by `default`.
+/// Allows granting leases. The `default` policy allows everything else that the tests need.
 const GRANTER: &str = r#"path "sys/leases/grant/*" { capabilities = ["update"] }"#;
 
 fn granter() -> CreateTokenRequest {
@@ -37,7 +37,7 @@ fn naming(tokens: &[&Secret]) -> WatchRequest {
     }
 }
 
-/// Reads until something like this is told, within the bound, and gives all that was told till then.
+/// Reads until a message matches `predicate`, and returns all events and token reports up to it.
 async fn told(
     watch: &mut Watch,
     what: &str,
@@ -57,11 +57,11 @@ async fn told(
         }
     };
     let read = timeout(TOLD_WITHIN, reading).await;
-    read.map_err(|_| format!("{what}: not told within {TOLD_WITHIN:?}"))??;
+    read.map_err(|_| format!("{what}: not reported within {TOLD_WITHIN:?}"))??;
     Ok((events, tokens))
 }
 
-/// Says that the token at this position has ended.
+/// Matches a message that reports the token at `position` as invalid.
 fn ended(position: u32) -> impl Fn(&WatchResponse) -> bool {
     move |message| {
         let mut tokens = message.tokens.iter();
@@ -69,10 +69,9 @@ fn ended(position: u32) -> impl Fn(&WatchResponse) -> bool {
     }
 }
 
-/// Leases and tokens that are revoked through another node are told within a second, by position; a token
-/// that ends doesn't end the watch, and nothing is shown for it after.
-///
-/// Planted bug: a token that has ended isn't said in the first message. Caught.
+/// Leases and tokens revoked through another node are reported within a second, tokens by their
+/// position. The watch stays open and sends no more events for a revoked token. An already invalid
+/// token is reported in the first message.
 #[test]
 fn ends_are_told_wherever_they_come_from() {
     let name = "streams::named::ends_are_told_wherever_they_come_from";
@@ -123,7 +122,7 @@ fn ends_are_told_wherever_they_come_from() {
             ];
             ensure(first == wanted, || format!("{first:?}"))?;
 
-            // The opener's own isn't shown.
+            // The opener's own leases are not reported.
             root.revoke_lease(&leases[3]).await.map_err(text)?;
             cluster
                 .root_at((index + 1) % 3)?
@@ -145,7 +144,7 @@ fn ends_are_told_wherever_they_come_from() {
             through.revoke_token(&parent).await.map_err(text)?;
             told(&mut watch, "a child", ended(4)).await?;
 
-            // It lives on for the one that is left.
+            // The watch continues for the remaining token.
             let last = granted(&of(&two, 1)?, &format!("{prefix}/last"), 3600).await?;
             let is_last = |message: &WatchResponse| {
                 shorts(&message.events).contains(&format!("granted {last}"))
@@ -182,10 +181,10 @@ fn acting_for(token: &Secret, leases: &[&String]) -> TokenRenewal {
     }
 }
 
-/// Each token that a message names is judged by itself and pays by itself; what is wrong with one ends
-/// nothing. What is too much is refused.
+/// Each token in a message is authorized separately and consumes its own uses. An error for one
+/// does not affect the others or the stream. Requests with too many tokens are rejected.
 ///
-/// Planted bug: the leases are renewed as the stream's own. Caught.
+/// Fails if the leases are renewed as the stream's own token.
 #[test]
 fn a_message_acts_for_others() {
     let name = "streams::named::a_message_acts_for_others";
@@ -255,7 +254,8 @@ fn a_message_acts_for_others() {
             })?;
             let life = answer.tokens[1].lease_duration.map(|life| life.seconds);
             ensure(life.is_some_and(|life| life > 3500), || format!("{life:?}"))?;
-            // A use for the lease, and two for this message: one is left, which is this one's.
+            // The grant consumed one use and the previous message two, which leaves one for this
+            // message.
             let again = KeepAliveRequest {
                 renewals: Vec::new(),
                 tokens: vec![acting_for(&few, &[]), acting_for(&few, &[])],
@@ -287,9 +287,7 @@ fn a_message_acts_for_others() {
     });
 }
 
-/// Tokens that streams name are in no log, no record and no file, whatever the nodes are told to log.
-///
-/// Planted bug: a named token in a TRACE line. Caught.
+/// Tokens named in streams appear in no log, audit record or data file, even at trace level.
 #[test]
 fn no_named_token_is_written_anywhere() {
     let name = "streams::named::no_named_token_is_written_anywhere";
@@ -328,13 +326,13 @@ fn no_named_token_is_written_anywhere() {
             };
             renewed += audit::records(&log)?.iter().filter(of_named).count();
         }
-        // Each is recorded as that token's call.
+        // Each renewal is audited as a call by the named token.
         ensure(renewed == 3, || format!("{renewed} records of renewals"))?;
         are_written_nowhere(&mut cluster, scenario, &canaries)
     });
 }
 
-/// What a node has worked, in hundredths of a second.
+/// Returns a node's CPU time in hundredths of a second.
 fn worked(cluster: &mut tenure_tests::server_cluster::ServerCluster, index: usize) -> Outcome<u64> {
     let pid = cluster.node_mut(index)?.process()?.pid();
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).map_err(text)?;
@@ -343,9 +341,8 @@ fn worked(cluster: &mut tenure_tests::server_cluster::ServerCluster, index: usiz
     times.try_fold(0, |sum, time| Ok(sum + time.parse::<u64>().map_err(text)?))
 }
 
-/// Ten watches of 1,000 tokens each cost a node little while nothing happens.
-///
-/// Planted bug: all tokens looked at four times a second. Caught.
+/// Ten idle watches of 1,000 tokens each use little CPU. Fails if every token is rechecked four
+/// times per second.
 #[test]
 fn a_watch_of_a_thousand_tokens_is_cheap() {
     const WATCHES: u64 = 10;
@@ -381,13 +378,13 @@ fn a_watch_of_a_thousand_tokens_is_cheap() {
             }
         }
         let more = took[1].saturating_sub(took[0]);
-        // Hundredths of a second in ten seconds: thousandths of a core.
+        // Hundredths of a second per ten seconds are thousandths of a core.
         scenario.say(format!(
             "{took:?}: {WATCHES} watches take {more} thousandths of a core"
         ));
         ensure(
             watches.len() == WATCHES as usize && watches.try_join_next().is_none(),
-            || "a watch has ended".into(),
+            || "a watch was closed".into(),
         )?;
         ensure(more < 30 * WATCHES, || format!("{took:?}"))
     });

@@ -1,5 +1,5 @@
-//! The SDK's renewer: a token and its leases live on over a failover without a word of the
-//! application, which is told what it must know.
+//! The SDK's `Renewer` keeps a token and its leases alive across a failover without the
+//! application's help, and reports their status.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use super::granted;
 use crate::{ensure, make, run, seconds, text, three, wish};
 
 const LEASES: u64 = 200;
-/// Short: they would end several times during the test.
+/// Short enough that they would expire several times during the test.
 const TTL: i64 = 8;
 
-/// A wish for a token that lives as long as the leases.
+/// Returns a request for a token with the same TTL as the leases.
 fn brief(name: &str) -> CreateTokenRequest {
     CreateTokenRequest {
         ttl: seconds(TTL),
@@ -23,7 +23,7 @@ fn brief(name: &str) -> CreateTokenRequest {
     }
 }
 
-/// The next news that this looks for.
+/// Returns the result of `matcher` for the first event that it accepts.
 async fn news<T>(
     renewer: &Renewer,
     what: &str,
@@ -38,15 +38,13 @@ async fn news<T>(
         }
     };
     let found = timeout(SOON, reading).await;
-    found.map_err(|_| format!("no news: {what}"))
+    found.map_err(|_| format!("no event: {what}"))
 }
 
-/// A token and 200 leases of eight seconds live for thirty, the active node killed meanwhile; when
-/// the renewer is dropped, all of them end.
+/// A token and 200 leases with an 8 s TTL stay valid for 30 s, while the active node is killed. All
+/// expire after the renewer is dropped.
 ///
-/// Planted bugs: a token that isn't renewed; tasks that outlive their renewer. Both caught: no lease
-/// lived, all 200 lived on. Renewal at 95 % of the life and a failure that isn't tried again got past
-/// this test, and not past those of the schedule (client/src/renewer/tests.rs).
+/// The renewal schedule and retries are tested in client/src/renewer/tests.rs.
 #[test]
 fn alive_over_a_failover_and_no_longer_than_the_renewer() {
     run(
@@ -67,7 +65,7 @@ fn alive_over_a_failover_and_no_longer_than_the_renewer() {
             .await?;
             let alive = async |when: &str| {
                 let count = root.count_leases("renewer").await.map_err(text)?;
-                ensure(count == LEASES, || format!("{when}: {count} live"))
+                ensure(count == LEASES, || format!("{when}: {count} leases remain"))
             };
             for round in 0..6 {
                 if round == 2 {
@@ -79,7 +77,8 @@ fn alive_over_a_failover_and_no_longer_than_the_renewer() {
                 alive(&format!("round {round}")).await?;
             }
             root.lookup_accessor(&accessor).await.map_err(text)?;
-            // Nobody read: the latest news of each waits, and it is good.
+            // The events were not read, so the latest one for each item is waiting. None may be
+            // terminal.
             for _ in 0..=LEASES {
                 let (kept, news) = timeout(SOON, renewer.next()).await.map_err(text)?;
                 let good = matches!(
@@ -88,16 +87,16 @@ fn alive_over_a_failover_and_no_longer_than_the_renewer() {
                 );
                 ensure(good, || format!("{kept:?}: {news:?}"))?;
             }
-            let renewer = std::sync::Arc::into_inner(renewer).ok_or("somebody holds it")?;
+            let renewer = std::sync::Arc::into_inner(renewer).ok_or("the renewer is still shared")?;
             drop(renewer);
-            until("all leases end", SOON, async || {
+            until("all leases expire", SOON, async || {
                 match root.count_leases("renewer").await {
                     Ok(0) => Ok(()),
                     other => Err(format!("{other:?}")),
                 }
             })
             .await?;
-            until("the token ends", SOON, async || {
+            until("the token expires", SOON, async || {
                 match root.lookup_accessor(&accessor).await {
                     Err(error) if error.reason() == Some("TOKEN_NOT_FOUND") => Ok(()),
                     other => Err(format!("{:?}", other.map(|token| token.ttl))),
@@ -108,8 +107,8 @@ fn alive_over_a_failover_and_no_longer_than_the_renewer() {
     );
 }
 
-/// What was revoked is gone; a maximum is told while there is time; what has no end, or can't be
-/// renewed, says so; with the token all is gone.
+/// The renewer reports a non-renewable token, a revoked lease, all items after their token is
+/// revoked, and the max TTL while there is still time.
 #[test]
 fn what_the_application_is_told() {
     run(
@@ -179,9 +178,9 @@ fn what_the_application_is_told() {
             })
             .await?;
             ensure(left > Duration::from_secs(2), || {
-                format!("told {left:?} before the end")
+                format!("reported only {left:?} before expiry")
             })?;
-            news(&renewer, "its end", gone).await.map(drop)
+            news(&renewer, "the token's expiry", gone).await.map(drop)
         },
     );
 }

@@ -1,4 +1,5 @@
-//! What a watch shows: the caller's own, a prefix, a token, everybody's; the end of a lease once.
+//! The scope of a watch: the caller's own leases, a prefix, one token, or all leases. Each lease's
+//! removal is reported once.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +9,15 @@ use tenure_client::proto::lease_event::Subject;
 use super::{events, granted, opened, short, shorts, watch};
 use crate::{ensure, make, run, text, three, wish};
 
-/// Policies of one that may watch its own leases, and of one that may watch everybody's.
+/// Allows a token to watch and manage its own leases.
 const OWN: &str = r#"path "sys/leases/watch/*" { capabilities = ["read"] }
 path "sys/leases/*" { capabilities = ["update", "list"] }"#;
 
-/// Leases that are looked up as soon as they are told of.
+/// Number of leases that are looked up as soon as their event arrives.
 const GRANTS: usize = 20;
 
-/// Grant, renewal, revocation, expiry, each once, in order, on every node, and only to those who
-/// may know.
+/// Grants, renewals, revocations and expiries are each delivered once and in order, on every node,
+/// and only to authorized watchers.
 #[test]
 fn each_is_shown_what_it_may_see() {
     run(
@@ -49,7 +50,7 @@ fn each_is_shown_what_it_may_see() {
                     .next()
                     .await
                     .err()
-                    .ok_or("a foreign watch")?;
+                    .ok_or("watching another token succeeded without sudo")?;
                 ensure(refused.reason() == Some("SUDO_REQUIRED"), || {
                     refused.to_string()
                 })?;
@@ -88,9 +89,8 @@ fn each_is_shown_what_it_may_see() {
     );
 }
 
-/// An event is shown when what it tells can be read through any node, whichever shows it.
-///
-/// Planted bug: events in a commit of their own, before the change. Caught: no such lease.
+/// Once any node delivers an event, its change is readable through every node. Fails if events are
+/// committed before the change.
 #[test]
 fn what_is_told_can_be_read() {
     run(
@@ -130,8 +130,8 @@ fn what_is_told_can_be_read() {
     );
 }
 
-/// A prefix and a tree of tokens, revoked by one commit each: one event for each of them at once,
-/// and the end of every lease once, to its owner too.
+/// Revoking a prefix or a token tree emits one event for the tombstone immediately. Each lease's
+/// removal is then reported once, also to its owner.
 #[test]
 fn tombstones_are_told_once() {
     run(
@@ -162,7 +162,8 @@ fn tombstones_are_told_once() {
             }
             root.revoke_prefix("fleet").await.map_err(text)?;
             root.revoke_token(&parent).await.map_err(text)?;
-            // 340 grants, 2 tombstones, 340 ends; of the owner's watch 300 and 300.
+            // Expect 340 grants, 2 tombstones and 340 removals. The owner's watch sees 300 grants
+            // and 300 removals.
             let seen = shorts(&events(&mut all, 682).await?);
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
             seen.iter()
@@ -194,7 +195,7 @@ fn tombstones_are_told_once() {
                 .iter()
                 .filter(|event| event.starts_with("revoked "))
                 .count();
-            ensure(ends == 300, || format!("{ends} ends"))
+            ensure(ends == 300, || format!("{ends} removals"))
         },
     );
 }

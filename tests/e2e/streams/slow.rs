@@ -1,4 +1,5 @@
-//! A reader that doesn't read: its stream ends with a reason, and it goes on where it was.
+//! A client that stops reading has its watch closed with `SLOW_CONSUMER`, and can resume where it
+//! left off.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::granted;
 use crate::{ensure, raw, run, text, three};
 
 const LEASES: usize = 200;
-/// Far more than all the buffers between the node and its reader hold.
+/// Produces far more events than the buffers between the node and the client can hold.
 const ROUNDS: usize = 200;
 
 fn asked(token: &str, start: Option<u64>) -> Outcome<Request<WatchRequest>> {
@@ -28,7 +29,7 @@ fn asked(token: &str, start: Option<u64>) -> Outcome<Request<WatchRequest>> {
     Ok(request)
 }
 
-/// Reads to the end of the stream, or until so many events were seen in all.
+/// Reads until the stream closes or `seen` has `count` events.
 async fn read(
     stream: &mut tonic::Streaming<tenure_client::proto::WatchResponse>,
     seen: &mut Vec<LeaseEvent>,
@@ -76,18 +77,18 @@ fn a_reader_that_does_not_read() {
                     .await
                     .map_err(text)?;
             }
-            // Longer than the node waits for room.
+            // Longer than the node waits for buffer space.
             tokio::time::sleep(Duration::from_secs(13)).await;
             let (mut seen, mut shown_to, all) = (Vec::new(), 0, LEASES * ROUNDS);
             let ended = read(&mut lazy, &mut seen, &mut shown_to, all + 1).await;
-            let status = ended.err().ok_or("everything was kept for it")?;
+            let status = ended.err().ok_or("all events were buffered")?;
             let details = status.get_error_details();
             let reason = details.error_info().map(|info| info.reason.clone());
             ensure(reason.as_deref() == Some("SLOW_CONSUMER"), || {
                 format!("{status:?}")
             })?;
-            scenario.say(format!("ended after {} of {all} events", seen.len()));
-            // Through another node, where it was.
+            scenario.say(format!("closed after {} of {all} events", seen.len()));
+            // Resume through another node.
             let mut service = LeaseServiceClient::new(raw::channel(&cluster, 2)?);
             let again = service.watch(asked(&token, Some(shown_to + 1))?).await;
             let mut again = again.map_err(text)?.into_inner();

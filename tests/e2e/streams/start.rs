@@ -1,4 +1,4 @@
-//! Where a watch may begin: at a revision that is still there, and behind a list.
+//! Start revisions of a watch: a retained revision, or the revision of a list.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use crate::{ensure, run, start, text};
 
 const MINUTES_2: i64 = 2 * 60_000;
 const HOURS_2: i64 = 2 * 3_600_000;
-/// Every shift is taken over by the cluster's time within so long.
+/// Cluster time follows each clock shift within this time.
 const CLOCKS: Duration = Duration::from_secs(60);
 
-/// Events that are older than an hour go, and who asks for them is told so, with a list to begin
-/// from; nothing that happens after the list is missed.
+/// Events older than an hour are deleted, and a watch for them fails with `COMPACTED`. The client
+/// can then list the leases and watch from the list's revision without missing anything.
 #[test]
 fn compacted_with_a_list_to_start_from() {
     run(
@@ -36,10 +36,10 @@ fn compacted_with_a_list_to_start_from() {
             ensure(shorts(&again) == [format!("granted {kept}")], || {
                 format!("{again:?}")
             })?;
-            // A stretch of events is closed after a minute, and goes an hour later.
+            // A range of events is closed after a minute, and deleted an hour later.
             for shift in [MINUTES_2, MINUTES_2 + HOURS_2] {
                 if shift == MINUTES_2 {
-                    // While they run, clocks are believed once they are ahead for long.
+                    // Running nodes accept a clock jump only after it has persisted for a while.
                     for node in &cluster.nodes {
                         node.shift_clock(shift)?;
                     }
@@ -48,7 +48,7 @@ fn compacted_with_a_list_to_start_from() {
                 }
                 let wanted = shift;
                 until(
-                    "the cluster's time is there",
+                    "cluster time has caught up",
                     CLOCKS,
                     async || -> Outcome<()> {
                         let info = root.lookup_lease(&kept).await.map_err(text)?;
