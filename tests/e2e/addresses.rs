@@ -48,7 +48,7 @@ fn all_nodes_move_at_once() {
 #[test]
 fn one_node_moves_after_the_other() {
     run(
-        "addresses::one_node_moves_after_the_other",
+        "addresses::nodes_move_one_at_a_time",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             for leads in [false, true] {
@@ -76,7 +76,7 @@ fn one_node_moves_after_the_other() {
 /// A single node advertises its new addresses to clients and joining nodes as soon as it is ready.
 #[test]
 fn a_lone_node_moves() {
-    run("addresses::a_lone_node_moves", async |scenario| {
+    run("addresses::single_node_moves", async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         cluster.move_away(0)?;
         cluster.restart(0).await?;

@@ -13,7 +13,7 @@ const USES: usize = 60;
 
 #[test]
 fn the_recipe_for_approle_works() {
-    run("approle::the_recipe_for_approle_works", async |scenario| {
+    run("approle::approle_guide_works", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;
         let host = known.get("host").map(String::as_str);
@@ -33,7 +33,7 @@ async fn tokens(cluster: &ServerCluster, node: usize) -> Outcome<usize> {
 /// it counts as a use.
 #[test]
 fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
-    run("approle::uses_are_counted", async |scenario| {
+    run("approle::secret_id_uses_are_exact_across_nodes_and_failover", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::to(&cluster, active, root.expose()).await?;
@@ -82,7 +82,7 @@ fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
 
 #[test]
 fn machines_log_in_at_the_command_line() {
-    run("approle::machines_log_in", async |scenario| {
+    run("approle::approle_login_works_in_the_cli", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let admin = Shell::of(&cluster, 0, scenario.dir())?;
         admin.good(&["auth", "enable", "approle"])?;

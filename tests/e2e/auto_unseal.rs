@@ -82,7 +82,7 @@ pub async fn found(cluster: &mut ServerCluster) -> Outcome<Keys> {
 #[test]
 fn a_cluster_with_a_key_file_opens_itself() {
     run(
-        "auto_unseal::a_cluster_with_a_key_file_opens_itself",
+        "auto_unseal::cluster_with_a_static_seal_unseals_itself",
         async |scenario| {
             let options = with_key_file(scenario.dir(), 3)?;
             let mut cluster =
@@ -198,7 +198,7 @@ async fn recovery_shares(cluster: &ServerCluster, keys: &Keys) -> Outcome<()> {
 #[test]
 fn the_key_of_the_provider_changes() {
     run(
-        "auto_unseal::the_key_of_the_provider_changes",
+        "auto_unseal::static_seal_key_can_be_rotated",
         async |scenario| {
             let options = with_key_file(scenario.dir(), 1)?;
             let mut cluster =
@@ -322,7 +322,7 @@ fn answer(head: &str, body: &str, renewals: &AtomicU64) -> Outcome<(&'static str
 #[test]
 fn a_transit_engine_that_is_away_at_the_start() {
     run(
-        "auto_unseal::a_transit_engine_that_is_away_at_the_start",
+        "auto_unseal::nodes_unseal_once_the_transit_engine_returns",
         async |scenario| {
             let transit = FakeTransit::start().await?;
             let token = scenario.dir().join("transit.token");

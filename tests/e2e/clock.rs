@@ -19,7 +19,7 @@ const USED: i64 = 120;
 /// token, or the node's own clock.
 #[test]
 fn one_clock_a_day_off() {
-    run("clock::one_clock_a_day_off", async |scenario| {
+    run("clock::one_clock_skewed_by_a_day_changes_no_ttl", async |scenario| {
         let options = ServerOptions {
             clocks: true,
             ..ServerOptions::new(3)?
@@ -63,7 +63,7 @@ fn one_clock_a_day_off() {
 #[test]
 fn a_clock_that_was_ahead_changes_no_life() {
     run(
-        "clock::a_clock_that_was_ahead_changes_no_life",
+        "clock::correcting_a_fast_clock_changes_no_ttl",
         async |scenario| {
             let options = ServerOptions {
                 clocks: true,
@@ -111,7 +111,7 @@ fn a_clock_that_was_ahead_changes_no_life() {
 #[test]
 fn what_ended_while_all_were_off_is_over_at_once() {
     run(
-        "clock::what_ended_while_all_were_off_is_over_at_once",
+        "clock::tokens_that_expired_during_an_outage_are_rejected",
         async |scenario| {
             let options = ServerOptions {
                 clocks: true,

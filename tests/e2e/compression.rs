@@ -13,7 +13,7 @@ use crate::{ensure, raw, run, start, text};
 
 #[test]
 fn gzip_is_taken_and_sent_within_bounds() {
-    run("compression::gzip", async |scenario| {
+    run("compression::gzip_is_supported_within_size_limits", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let bearer = format!("Bearer {}", cluster.root().expose());
         let mut client = PolicyServiceClient::new(raw::channel(&cluster, 0)?)

@@ -53,7 +53,7 @@ fn keep_silent(crowd: &mut JoinSet<()>, address: SocketAddr, count: usize) {
 
 #[test]
 fn silent_strangers_at_the_peer_ports_do_not_prevent_a_failover() {
-    let name = "crowds::silent_strangers_at_the_peer_ports_do_not_prevent_a_failover";
+    let name = "crowds::idle_peer_connections_do_not_prevent_failover";
     run(name, async |scenario| {
         allow_files()?;
         let mut cluster = three(scenario).await?;
@@ -89,7 +89,7 @@ fn one() -> Outcome<ServerOptions> {
 /// Connections must not use up the file descriptors that storage needs.
 #[test]
 fn connections_leave_files_to_the_store() {
-    let name = "crowds::connections_leave_files_to_the_store";
+    let name = "crowds::connections_leave_file_descriptors_for_storage";
     run(name, async |scenario| {
         allow_files()?;
         let few_files = ["sh", "-c", "ulimit -n 1024; exec \"$@\"", "sh"];
@@ -126,7 +126,7 @@ async fn newcomers_get_in(cluster: &ServerCluster, crowd: usize) -> Outcome<()> 
 /// new client must evict an idle connection instead of that one.
 #[test]
 fn a_first_call_is_not_cut_for_a_newcomer() {
-    let name = "crowds::a_first_call_is_not_cut_for_a_newcomer";
+    let name = "crowds::new_connection_does_not_evict_a_pending_first_call";
     run(name, async |scenario| {
         let options = ServerOptions {
             listener: "  max_connections = 16\n".to_owned(),
@@ -181,7 +181,7 @@ async fn silent_stream(
 
 #[test]
 fn sixteen_tokens_can_not_take_all_streams() {
-    let name = "crowds::sixteen_tokens_can_not_take_all_streams";
+    let name = "crowds::sixteen_tokens_cannot_exhaust_the_streams";
     run(name, async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.client()?;
@@ -219,7 +219,7 @@ fn sixteen_tokens_can_not_take_all_streams() {
 /// when a standby forwards the call.
 #[test]
 fn the_address_that_a_balancer_tells_goes_with_the_call() {
-    let name = "crowds::the_address_that_a_balancer_tells_goes_with_the_call";
+    let name = "crowds::forwarded_for_address_survives_forwarding";
     run(name, async |scenario| {
         let options = ServerOptions {
             listener: "  x_forwarded_for_authorized_addrs = \"127.0.0.1\"\n".to_owned(),

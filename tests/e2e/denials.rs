@@ -27,7 +27,7 @@ async fn holder(cluster: &ServerCluster, policy: &str, text_of: &str) -> Outcome
 /// may read the policy. The deciding node logs all of these.
 #[test]
 fn a_denial_says_what_is_missing_and_the_log_why() {
-    run("denials::answer_and_log", async |scenario| {
+    run("denials::denial_names_the_missing_capability_and_logs_the_rule", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (blind, accessor) = holder(&cluster, "blind", BLIND).await?;
         let (seeing, _) = holder(&cluster, "seeing", SEEING).await?;
@@ -64,7 +64,7 @@ fn a_denial_says_what_is_missing_and_the_log_why() {
 /// Over HTTP, the first error is the phrase that Vault's clients match.
 #[test]
 fn a_denial_over_http_begins_with_the_known_words() {
-    run("denials::http", async |scenario| {
+    run("denials::http_denial_starts_with_vaults_phrase", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = make(&root, wish("somebody")).await?;

@@ -13,7 +13,7 @@ const IGNORE_XFSZ: [&str; 4] = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
 /// Fails if the server keeps running after Raft has stopped.
 #[test]
 fn a_node_whose_disk_fails_ends() {
-    run("disk::a_node_whose_disk_fails_ends", async |scenario| {
+    run("disk::node_exits_when_its_disk_fails", async |scenario| {
         let options = ServerOptions {
             launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
             ..ServerOptions::new(3)?

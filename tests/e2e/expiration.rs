@@ -74,7 +74,7 @@ async fn fill(cluster: &ServerCluster, life: i64) -> Outcome<()> {
 #[test]
 fn clean_up_that_is_too_large_is_done_in_parts() {
     run(
-        "expiration::clean_up_that_is_too_large_is_done_in_parts",
+        "expiration::oversized_cleanup_is_split_into_batches",
         async |scenario| {
             let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
             let root = cluster.client()?;
@@ -119,7 +119,7 @@ async fn nothing_left(root: &Client) -> Outcome<()> {
 #[test]
 fn nobody_uses_up_the_revocations_by_path() {
     run(
-        "expiration::nobody_uses_up_the_revocations_by_path",
+        "expiration::path_revocations_are_unlimited",
         async |scenario| {
             let cluster = start(scenario, ServerOptions::new(1)?).await?;
             let root = cluster.client()?;

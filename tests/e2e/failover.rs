@@ -96,7 +96,7 @@ fn all_nodes_killed_at_once() {
 #[test]
 fn a_paused_leader_serves_nothing_old() {
     run(
-        "failover::a_paused_leader_serves_nothing_old",
+        "failover::paused_leader_serves_no_stale_reads",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             for round in 0..2 * scale() {
@@ -290,7 +290,7 @@ fn sealed_nodes_follow_and_unsealed_ones_lead() {
 /// 0.
 #[test]
 fn sigterm_hands_over() {
-    run("failover::sigterm_hands_over", async |scenario| {
+    run("failover::sigterm_transfers_leadership", async |scenario| {
         let mut cluster = three(scenario).await?;
         let active = cluster.wait_active().await?;
         let traffic = Traffic::start(&cluster, &others(active), 4)?;

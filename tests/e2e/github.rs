@@ -233,7 +233,7 @@ fn members_log_in_through_any_node() {
 /// See "break glass" in docs/semantics.md.
 #[test]
 fn all_tokens_of_github_end_at_once() {
-    run("github::all_tokens_end", async |scenario| {
+    run("github::all_github_tokens_are_revoked_at_once", async |scenario| {
         let mut cluster = three(scenario).await?;
         let github = GitHub::start(&cluster, scenario, &["ann", "bob"]).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
@@ -281,7 +281,7 @@ const RECIPE: &str = include_str!("../../docs/github.md");
 
 #[test]
 fn the_recipe_for_github_works() {
-    run("github::the_recipe_for_github_works", async |scenario| {
+    run("github::github_guide_works", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let github = GitHub::start(&cluster, scenario, &["ann"]).await?;
         // The guide names no server, so configure the fake as a GitHub Enterprise Server.

@@ -14,7 +14,7 @@ const SERVICES: [&str; 3] = ["", "tenure.ready", "tenure.active"];
 /// Both listeners report the same three statuses at every stage of a node's lifecycle.
 #[test]
 fn health_through_a_life() {
-    run("health::health_through_a_life", async |scenario| {
+    run("health::health_follows_the_node_lifecycle", async |scenario| {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?).await?;
         let mut watches = Vec::new();
@@ -102,7 +102,7 @@ async fn next_of(watch: &mut tonic::Streaming<HealthCheckResponse>) -> Outcome<i
 #[test]
 fn the_plain_listener_serves_health_alone() {
     run(
-        "health::the_plain_listener_serves_health_alone",
+        "health::plaintext_listener_serves_only_health",
         async |scenario| {
             let mut cluster =
                 ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(1)?)

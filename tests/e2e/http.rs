@@ -13,7 +13,7 @@ use crate::{ensure, make, raw, run, text, three, wish};
 #[test]
 fn tokens_are_the_same_at_both_doors_of_every_node() {
     run(
-        "http::tokens_are_the_same_at_both_doors_of_every_node",
+        "http::tokens_agree_over_http_and_grpc_on_every_node",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let active = cluster.wait_active().await?;
@@ -145,7 +145,7 @@ async fn json_over_http2(cluster: &ServerCluster, root: &str) -> Outcome<()> {
 
 #[test]
 fn leases_live_at_the_http_door() {
-    run("http::leases_live_at_the_http_door", async |scenario| {
+    run("http::lease_lifecycle_over_http", async |scenario| {
         let mut cluster = three(scenario).await?;
         let standby = cluster.standby().await?;
         let root = cluster.root();
@@ -222,7 +222,7 @@ fn leases_live_at_the_http_door() {
 /// that it is sealed, and an unauthenticated client could discover which paths exist.
 #[test]
 fn a_node_says_over_http_what_it_is() {
-    run("http::a_node_says_over_http_what_it_is", async |scenario| {
+    run("http::node_reports_its_seal_state_over_http", async |scenario| {
         let options = ServerOptions::new(1)?;
         let cluster = ServerCluster::spawn(scenario.dir(), &scenario.logs(), options).await?;
         let mut http = Http::to(&cluster, 0, "x").await?;
@@ -330,7 +330,7 @@ async fn status_says(http: &mut Http, code: u16, shares: (u64, u64)) -> Outcome<
 /// Checks the responses to invalid requests, with and without a valid token.
 #[test]
 fn bad_requests_are_told_so() {
-    run("http::bad_requests_are_told_so", async |scenario| {
+    run("http::invalid_requests_get_the_right_status", async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();
         let good = format!("x-vault-token: {}\r\n", root.expose());

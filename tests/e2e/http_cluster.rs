@@ -17,7 +17,7 @@ const AGREES: Duration = Duration::from_secs(30);
 /// See "leader", "list-peers, configuration, autopilot" and "metrics" in docs/semantics.md.
 #[test]
 fn every_node_says_how_the_cluster_is() {
-    run("http_cluster::every_node_says", async |scenario| {
+    run("http_cluster::every_node_reports_cluster_status", async |scenario| {
         let mut cluster = three(scenario).await?;
         let active = cluster.wait_active().await?;
         let root = cluster.root();
@@ -185,7 +185,7 @@ async fn elsewhere(cluster: &mut ServerCluster, active: usize) -> Outcome<()> {
 /// "step-down" and "join" in docs/semantics.md.
 #[test]
 fn a_lone_node_and_one_that_joins_it() {
-    run("http_cluster::a_lone_node", async |scenario| {
+    run("http_cluster::single_node_step_down_and_join_over_http", async |scenario| {
         let options = ServerOptions {
             tls: false,
             ..ServerOptions::new(1)?

@@ -230,7 +230,7 @@ async fn moves(rows: &mut Rows) -> tenure_tests::server_cluster::Outcome<()> {
 /// enough for that, over both gRPC and HTTP.
 #[test]
 fn a_right_in_a_mount_shows_the_mount() {
-    run("http_mounts::a_right_in_a_mount", async |scenario| {
+    run("http_mounts::permission_in_a_mount_allows_looking_it_up", async |scenario| {
         let cluster = three(scenario).await?;
         let mut rows = Rows::of(&cluster, cluster.root().expose()).await?;
         let policy = r#"path "kv/data/team/*" { capabilities = ["read", "create"] }"#;

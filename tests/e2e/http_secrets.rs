@@ -290,7 +290,7 @@ fn kv2() {
 /// See "cubbyhole", "unknown paths" and "default policy" in docs/semantics.md.
 #[test]
 fn cubbyholes_and_paths_of_nobody() {
-    run("http_secrets::cubbyholes", async |scenario| {
+    run("http_secrets::cubbyholes_and_unmounted_paths", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.root();
         let mut rows = Rows::of(&cluster, root.expose()).await?;
@@ -371,7 +371,7 @@ fn cubbyholes_and_paths_of_nobody() {
 /// reads one consistent state.
 #[test]
 fn a_list_is_one_use_and_one_state() {
-    run("http_secrets::a_list_is_one_use", async |scenario| {
+    run("http_secrets::list_consumes_one_use_and_reads_one_state", async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
         let root = cluster.root();
         let mut rows = Rows::of(&cluster, root.expose()).await?;

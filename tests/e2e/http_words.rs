@@ -28,7 +28,7 @@ async fn refused(rows: &mut Rows, refusals: &[Refusal<'_>]) -> Outcome<()> {
 
 #[test]
 fn refusals_begin_with_the_words_that_clients_look_for() {
-    run("http_words::refusals_begin", async |scenario| {
+    run("http_words::errors_start_with_vaults_phrases", async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(3)?).await?;
         let mut rows = Rows::of(&cluster, cluster.root().expose()).await?;
         for (path, kind) in [("sys/mounts/one", "kv"), ("sys/mounts/deep/two", "kv-v2")] {
@@ -174,7 +174,7 @@ fn refusals_begin_with_the_words_that_clients_look_for() {
 /// counted under the original path.
 #[test]
 fn a_slash_too_many_is_sent_to_the_right_path() {
-    run("http_words::a_slash_too_many", async |scenario| {
+    run("http_words::doubled_slash_is_redirected", async |scenario| {
         let cluster = crate::start(scenario, ServerOptions::new(1)?).await?;
         let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
         http.ask("POST", "sys/mounts/one", r#"{"type":"kv"}"#)

@@ -140,7 +140,7 @@ async fn open_nothing(
 /// joins with the new shares.
 #[test]
 fn new_shares_open_what_was_killed() {
-    run("keys::new_shares_open_what_was_killed", async |scenario| {
+    run("keys::only_new_shares_unseal_after_a_restart", async |scenario| {
         let mut cluster = three(scenario).await?;
         let client = cluster.client()?;
         let (token, _) = make(&client, wish("kept")).await?;
@@ -178,7 +178,7 @@ fn new_shares_open_what_was_killed() {
 /// with the same share, but not with the nonce alone.
 #[test]
 fn a_lone_node_forgets_no_rekey() {
-    run("keys::a_lone_node_forgets_no_rekey", async |scenario| {
+    run("keys::rekey_survives_an_immediate_crash", async |scenario| {
         let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
         for round in 0..3 {
             let client = cluster.client()?;
@@ -219,7 +219,7 @@ fn a_lone_node_forgets_no_rekey() {
 #[test]
 fn new_shares_count_once_they_are_proven() {
     run(
-        "keys::new_shares_count_once_they_are_proven",
+        "keys::new_shares_take_effect_once_verified",
         async |scenario| {
             let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
             let client = cluster.client()?;
@@ -316,7 +316,7 @@ fn decode(encoded: &str, otp: &str) -> Outcome<Secret> {
 #[test]
 fn a_root_token_is_made_through_a_standby() {
     run(
-        "keys::a_root_token_is_made_through_a_standby",
+        "keys::root_token_is_generated_through_a_standby",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let standby = cluster.standby().await?;
@@ -428,7 +428,7 @@ async fn proofs_are_hidden_too(
 #[test]
 fn a_barrier_key_is_rotated_when_it_is_old() {
     run(
-        "keys::a_barrier_key_is_rotated_when_it_is_old",
+        "keys::barrier_key_rotates_automatically",
         async |scenario| {
             let options = ServerOptions {
                 clocks: true,
@@ -484,7 +484,7 @@ fn a_barrier_key_is_rotated_when_it_is_old() {
 #[test]
 fn open_calls_are_open_where_the_listener_says_so() {
     run(
-        "keys::open_calls_are_open_where_the_listener_says_so",
+        "keys::unauthenticated_endpoints_follow_the_listener_setting",
         async |scenario| {
             let closed = start(scenario, ServerOptions::new(1)?).await?;
             let anyone = closed.node(0)?.client();

@@ -167,7 +167,7 @@ const RECIPE: &str = include_str!("../../docs/kubernetes.md");
 #[test]
 fn the_recipe_for_kubernetes_works() {
     run(
-        "kubernetes::the_recipe_for_kubernetes_works",
+        "kubernetes::kubernetes_guide_works",
         async |scenario| {
             let cluster = three(scenario).await?;
             let api = Api::start(&cluster, scenario).await?;

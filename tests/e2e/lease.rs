@@ -301,7 +301,7 @@ fn expiry_across_a_killed_leader() {
 #[test]
 fn what_ended_while_nobody_was_active_is_cleared_away() {
     run(
-        "lease::what_ended_while_nobody_was_active_is_cleared_away",
+        "lease::leases_that_expired_without_a_leader_are_cleaned_up",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let active = cluster.wait_active().await?;
@@ -343,7 +343,7 @@ fn what_ended_while_nobody_was_active_is_cleared_away() {
 #[test]
 fn what_ended_while_no_node_ran_is_cleared_away() {
     run(
-        "lease::what_ended_while_no_node_ran_is_cleared_away",
+        "lease::leases_that_expired_during_downtime_are_cleaned_up",
         async |scenario| {
             let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
             let root = cluster.root_at(0)?;

@@ -11,7 +11,7 @@ use crate::{ensure, http_client::Http, paths::Shell, run, start, text, wish};
 
 #[test]
 fn people_log_in_at_the_command_line() {
-    run("login_command::people_log_in", async |scenario| {
+    run("login_command::userpass_login_works_in_the_cli", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let admin = Shell::of(&cluster, 0, scenario.dir())?;
         let enable = [

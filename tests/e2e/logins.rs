@@ -83,7 +83,7 @@ fn users_log_in_through_any_node() {
 /// See "lockout" in docs/semantics.md.
 #[test]
 fn a_locked_name_stays_locked_when_the_active_node_changes() {
-    run("logins::a_locked_name_stays_locked", async |scenario| {
+    run("logins::lockout_survives_failover", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::to(&cluster, active, root.expose()).await?;

@@ -17,7 +17,7 @@ const LINES_MAX: usize = 60;
 /// deduplication there would be about 650.
 #[test]
 fn a_dead_follower_is_told_once() {
-    run("logs::a_dead_follower_is_told_once", async |scenario| {
+    run("logs::dead_follower_is_logged_once", async |scenario| {
         let options = ServerOptions {
             log_level: "info".to_owned(),
             ..ServerOptions::new(3)?

@@ -252,7 +252,7 @@ async fn list(cluster: &ServerCluster) -> Outcome<()> {
 #[test]
 fn standbys_never_answer_from_an_old_state() {
     run(
-        "main_path::standbys_never_answer_from_an_old_state",
+        "main_path::standbys_never_serve_stale_reads",
         async |scenario| {
             let cluster = three(scenario).await?;
             let (token, accessor) = make(&cluster.client()?, wish("stale")).await?;
@@ -302,7 +302,7 @@ fn standbys_never_answer_from_an_old_state() {
 /// is rejected.
 #[test]
 fn a_request_id_acts_once() {
-    run("main_path::a_request_id_acts_once", async |scenario| {
+    run("main_path::request_id_makes_a_call_idempotent", async |scenario| {
         let cluster = three(scenario).await?;
         let request = CreateTokenRequest {
             request_id: "0b5c-once".into(),

@@ -121,7 +121,7 @@ fn a_node_joins_by_token() {
 /// A node that lost its disk rejoins under the same name with a new ID, which replaces the old one.
 #[test]
 fn a_wiped_node_comes_back() {
-    run("membership::a_wiped_node_comes_back", async |scenario| {
+    run("membership::wiped_node_rejoins_with_a_new_id", async |scenario| {
         let mut cluster = three(scenario).await?;
         let traffic = Traffic::start(&cluster, &[0, 1, 2], 4)?;
         traffic.wait_acked(50).await?;
@@ -161,7 +161,7 @@ fn a_wiped_node_comes_back() {
 /// After root removes a member, the others continue and the removed node stops serving.
 #[test]
 fn a_removed_node_is_out() {
-    run("membership::a_removed_node_is_out", async |scenario| {
+    run("membership::removed_node_stops_serving", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (plain, _) = make(&cluster.client()?, wish("plain")).await?;
         let victim = cluster.standby().await?;
@@ -216,7 +216,7 @@ fn tenure_client_peer(name: &str) -> tenure_client::Peer {
 #[test]
 fn a_stranger_on_the_peer_port() {
     run(
-        "membership::a_stranger_on_the_peer_port",
+        "membership::peer_port_rejects_non_members",
         async |scenario| {
             let cluster = three(scenario).await?;
             let before = cluster.members().await?;

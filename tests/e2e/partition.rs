@@ -99,7 +99,7 @@ fn a_leader_cut_off_serves_nothing() {
 #[test]
 fn a_leader_that_only_hears_or_only_speaks_serves_nothing() {
     run_on_network(
-        "partition::a_leader_that_only_hears_or_only_speaks_serves_nothing",
+        "partition::leader_with_a_one_way_partition_serves_nothing",
         async |scenario, network| {
             let mut cluster = three_on(scenario, network).await?;
             for hears in [true, false] {
@@ -122,7 +122,7 @@ fn a_leader_that_only_hears_or_only_speaks_serves_nothing() {
 #[test]
 fn a_conflict_on_a_leader_cut_off_is_answered_soon() {
     run_on_network(
-        "partition::a_conflict_on_a_leader_cut_off_is_answered_soon",
+        "partition::conflict_on_an_isolated_leader_fails_promptly",
         async |scenario, network| {
             let mut cluster = three_on(scenario, network).await?;
             let (token, _) = make(&cluster.client()?, wish("busy")).await?;

@@ -137,7 +137,7 @@ fn the_generic_commands_reach_sys_and_auth() {
 /// The CLI presents a client certificate to a listener that requires one.
 #[test]
 fn a_client_certificate_is_shown_to_who_asks_for_one() {
-    run("paths::client_certificate", async |scenario| {
+    run("paths::cli_presents_a_client_certificate", async |scenario| {
         let (api, peer) = (free_address(), free_address());
         let (authority, folder) = (Authority::new()?, scenario.dir().join("node"));
         let (certificate, key) = authority.server(&folder, api.ip())?;

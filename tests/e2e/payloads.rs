@@ -16,7 +16,7 @@ path "sys/leases/watch/db" { capabilities = ["read"] }
 
 #[test]
 fn what_is_on_lease_reaches_who_may_read_it() {
-    run("payloads::reach", async |scenario| {
+    run("payloads::authorized_reader_receives_lease_payloads", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
         root.write_policy("reader", READER).await.map_err(text)?;

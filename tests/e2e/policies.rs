@@ -40,7 +40,7 @@ async fn denied<T>(
 #[test]
 fn a_change_acts_on_living_tokens_at_once_on_every_node() {
     run(
-        "policies::a_change_acts_on_living_tokens_at_once",
+        "policies::policy_change_applies_immediately_on_every_node",
         async |scenario| {
             let cluster = three(scenario).await?;
             let (token, _) = holder(&cluster, "reader").await?;
@@ -73,7 +73,7 @@ fn a_change_acts_on_living_tokens_at_once_on_every_node() {
 /// Checks what the `default` policy allows and denies.
 #[test]
 fn the_default_policy_is_about_the_token_itself() {
-    run("policies::the_default_policy", async |scenario| {
+    run("policies::default_policy_allows_only_self_management", async |scenario| {
         let cluster = three(scenario).await?;
         let (token, accessor) = holder(&cluster, "default").await?;
         let (other, _) = make(&cluster.client()?, wish("other")).await?;
@@ -109,7 +109,7 @@ fn the_default_policy_is_about_the_token_itself() {
 /// a child can have any policy except `root`.
 #[test]
 fn sudo_lifts_what_a_child_may_get_but_never_to_root() {
-    run("policies::sudo", async |scenario| {
+    run("policies::sudo_allows_any_child_policy_except_root", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = holder(&cluster, "maker").await?;
@@ -177,7 +177,7 @@ fn parameters_of_a_typed_call_are_checked() {
 /// standby translates and forwards the request.
 #[test]
 fn rules_judge_what_was_sent_through_every_node() {
-    run("policies::what_was_sent", async |scenario| {
+    run("policies::parameter_rules_see_the_original_request_on_every_node", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = holder(&cluster, "rule").await?;
@@ -269,7 +269,7 @@ fn rules_judge_what_was_sent_through_every_node() {
 /// An invalid policy is rejected with a reason and changes nothing.
 #[test]
 fn policies_that_are_none_are_refused() {
-    run("policies::bad", async |scenario| {
+    run("policies::invalid_policies_are_rejected", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.root_at(1)?;
         root.write_policy("good", READER).await.map_err(text)?;

@@ -29,7 +29,7 @@ async fn token_of(rows: &mut Rows, root: &str, name: &str, policy: &str) -> Outc
 
 #[test]
 fn restrictions_of_others_hold() {
-    run("policies_of_others::restrictions", async |scenario| {
+    run("openbao_policies::openbao_restrictions_are_enforced", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.root().expose().to_owned();
         let mut rows = Rows::of(&cluster, &root).await?;

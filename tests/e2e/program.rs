@@ -62,7 +62,7 @@ impl User<'_> {
 #[test]
 fn a_development_server_and_its_user() {
     run(
-        "program::a_development_server_and_its_user",
+        "program::dev_server_works_with_the_cli",
         async |scenario| {
             let home = scenario.dir().join("home");
             std::fs::create_dir_all(&home).map_err(text)?;
@@ -149,7 +149,7 @@ fn a_development_server_and_its_user() {
 /// Operates a cluster using only the CLI, and checks the exit codes of `status`.
 #[test]
 fn an_operator_at_work() {
-    run("program::an_operator_at_work", async |scenario| {
+    run("program::cluster_can_be_operated_with_the_cli", async |scenario| {
         let mut cluster =
             ServerCluster::spawn(scenario.dir(), &scenario.logs(), ServerOptions::new(3)?).await?;
         let ca = scenario.dir().join("ca.pem");

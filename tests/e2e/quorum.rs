@@ -22,7 +22,7 @@ const NOTICES: Duration = Duration::from_secs(10);
 #[test]
 fn a_node_without_a_quorum_says_so_everywhere() {
     run(
-        "quorum::a_node_without_a_quorum_says_so_everywhere",
+        "quorum::lost_quorum_is_reported_over_every_protocol",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let active = cluster.wait_active().await?;
@@ -139,7 +139,7 @@ async fn lists_members(cluster: &ServerCluster, index: usize) -> Outcome<()> {
 #[test]
 fn a_removed_node_says_so_for_good() {
     run(
-        "quorum::a_removed_node_says_so_for_good",
+        "quorum::removed_node_reports_its_removal",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let active = cluster.wait_active().await?;

@@ -311,7 +311,7 @@ fn a_change_of_leader_loses_no_count() {
 #[test]
 fn leases_are_counted_by_who_holds_them() {
     run(
-        "quotas::leases_are_counted_by_who_holds_them",
+        "quotas::leases_are_counted_by_owner_path_and_role",
         async |scenario| {
             let cluster = three(scenario).await?;
             let root = cluster.client()?;

@@ -31,7 +31,7 @@ fn refused(output: &Output, why: &str) -> Outcome<()> {
 /// every write that it replicated, accepts new ones, and lets the others join as new nodes.
 #[test]
 fn a_survivor_goes_on_alone() {
-    run("recover::a_survivor_goes_on_alone", async |scenario| {
+    run("recover::survivor_recovers_as_the_only_member", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (token, _) = make(&cluster.client()?, wish("kept")).await?;
         cluster.wait_complete().await?;

@@ -126,7 +126,7 @@ fn reflection_speaks_v1alpha_too() {
         ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
         server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
     };
-    run("reflection::v1alpha", async |scenario| {
+    run("reflection::reflection_supports_v1alpha", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let mut client = ServerReflectionClient::new(raw::channel(&cluster, 0)?);
         let request = ServerReflectionRequest {

@@ -9,7 +9,7 @@ use crate::{ensure, run, start, text};
 /// are logged, and an invalid file changes nothing.
 #[test]
 fn a_configuration_is_read_again() {
-    run("reload::a_configuration_is_read_again", async |scenario| {
+    run("reload::sighup_reloads_the_configuration", async |scenario| {
         let options = ServerOptions {
             log_level: "info".to_owned(),
             listener: "  max_request_size = 1048576\n".to_owned(),

@@ -23,7 +23,7 @@ const REQUESTS: usize = 40;
 /// Fails if a missing idempotency record is left out of the read set.
 #[test]
 fn one_request_raced_acts_once() {
-    run("requests::one_request_raced_acts_once", async |scenario| {
+    run("requests::concurrent_duplicates_are_applied_once", async |scenario| {
         let cluster = three(scenario).await?;
         for round in 0..3 * scale() {
             let clients = (0..CLIENTS).map(|number| cluster.root_at(number % 3));
@@ -39,7 +39,7 @@ fn one_request_raced_acts_once() {
 #[test]
 fn one_request_acts_once_across_a_killed_leader() {
     run(
-        "requests::one_request_acts_once_across_a_killed_leader",
+        "requests::duplicates_are_applied_once_across_failover",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             for round in 0..2 * scale() {
@@ -172,7 +172,7 @@ async fn count_tokens(client: &Client) -> Outcome<usize> {
 /// authorized as the original operation, so a repeated create is not treated as an update.
 #[test]
 fn a_kept_answer_is_judged_by_the_policies_of_now() {
-    run("requests::a_kept_answer_is_judged", async |scenario| {
+    run("requests::saved_response_is_authorized_by_current_policies", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
         let (token, _) = make(&root, wish("caller")).await?;
@@ -220,7 +220,7 @@ fn a_kept_answer_is_judged_by_the_policies_of_now() {
 /// Every call that accepts a request ID must honour it, because the client retries those calls.
 #[test]
 fn a_repeated_patch_makes_one_version() {
-    run("requests::a_repeated_patch", async |scenario| {
+    run("requests::repeated_patch_creates_one_version", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let root = cluster.client()?;
         let mount = MountRequest {

@@ -205,7 +205,7 @@ const HAND_OVER_GAP: Duration = Duration::from_secs(10);
 /// killed. Service resumes promptly and no acknowledged write is lost.
 #[test]
 fn a_hand_over_target_that_dies() {
-    run("restart::a_hand_over_target_that_dies", async |scenario| {
+    run("restart::leadership_transfer_survives_a_failed_target", async |scenario| {
         let mut cluster = three(scenario).await?;
         for round in 0..2 * scale() {
             let gap = target_sleeps(&mut cluster, round).await;

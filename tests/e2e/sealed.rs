@@ -168,7 +168,7 @@ fn unsealing_step_by_step() {
 /// Root seals the nodes, and the shares unseal them without data loss. Other tokens cannot seal.
 #[test]
 fn sealed_and_opened_again() {
-    run("sealed::sealed_and_opened_again", async |scenario| {
+    run("sealed::seal_and_unseal_preserve_data", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (token, _) = make(&cluster.client()?, wish("kept")).await?;
         for index in 0..3 {

@@ -87,7 +87,7 @@ fn secrets_through_every_node() {
 #[test]
 fn a_cubbyhole_is_its_tokens_own_and_ends_with_it() {
     run(
-        "secrets::a_cubbyhole_is_its_tokens_own_and_ends_with_it",
+        "secrets::cubbyhole_is_private_and_deleted_with_its_token",
         async |scenario| {
             let cluster = three(scenario).await?;
             let root = cluster.root_at(0)?;
@@ -223,7 +223,7 @@ path "sys/policies/acl/p*" { capabilities = ["read"] }"#;
 /// Invalid input is rejected with the right reason and changes nothing.
 #[test]
 fn what_is_wrong_is_refused() {
-    run("secrets::what_is_wrong_is_refused", async |scenario| {
+    run("secrets::invalid_input_is_rejected", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.root_at(1)?;
         mount(&root, "kv", "kv").await?;

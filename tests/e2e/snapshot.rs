@@ -43,7 +43,7 @@ async fn forgetful(scenario: &Scenario) -> Outcome<ServerCluster> {
 #[test]
 fn a_node_that_was_away_is_sent_a_snapshot() {
     run(
-        "snapshot::a_node_that_was_away_is_sent_a_snapshot",
+        "snapshot::restarted_node_is_sent_a_snapshot",
         async |scenario| {
             let mut cluster = forgetful(scenario).await?;
             let away = cluster.standby().await?;

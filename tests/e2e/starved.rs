@@ -16,7 +16,7 @@ const STARVES: Duration = Duration::from_secs(20);
 #[test]
 fn nobody_is_elected_while_nodes_stutter() {
     run(
-        "starved::nobody_is_elected_while_nodes_stutter",
+        "starved::no_election_while_nodes_are_paused_repeatedly",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let mut pids = Vec::new();
@@ -42,7 +42,7 @@ fn nobody_is_elected_while_nodes_stutter() {
 #[test]
 fn nobody_is_elected_with_a_quarter_of_a_core() {
     run(
-        "starved::nobody_is_elected_with_a_quarter_of_a_core",
+        "starved::no_election_with_a_quarter_of_a_core",
         async |scenario| {
             let Some(quotas) = CpuQuotas::find() else {
                 scenario.say("SKIPPED: this user cannot set CPU quotas");

@@ -9,7 +9,7 @@ use crate::{ensure, http_client::Http, run, start};
 /// revocation.
 #[test]
 fn what_a_beginner_asks() {
-    run("statements::what_a_beginner_asks", async |scenario| {
+    run("statements::token_ttl_renewal_and_revocation_basics", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();
         let mut admin = Http::to(&cluster, 0, root.expose()).await?;
@@ -82,7 +82,7 @@ fn what_a_beginner_asks() {
 /// nothing else.
 #[test]
 fn what_a_login_got_ends_with_its_source() {
-    let name = "statements::what_a_login_got_ends_with_its_source";
+    let name = "statements::revoking_an_auth_path_revokes_its_tokens_and_leases";
     run(name, async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();

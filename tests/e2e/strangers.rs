@@ -88,7 +88,7 @@ async fn holders_open(cluster: &ServerCluster, index: usize) -> Outcome<()> {
 #[test]
 fn made_up_shares_count_for_nothing() {
     run(
-        "strangers::made_up_shares_count_for_nothing",
+        "strangers::invalid_shares_do_not_disturb_unsealing",
         async |scenario| {
             let options = ServerOptions::new(1)?;
             let mut cluster =
@@ -115,7 +115,7 @@ fn made_up_shares_count_for_nothing() {
 #[test]
 fn a_loop_opens_node_after_node() {
     run(
-        "strangers::a_loop_opens_node_after_node",
+        "strangers::nodes_unseal_in_sequence_without_retries",
         async |scenario| {
             let options = ServerOptions::new(3)?;
             let mut cluster =
@@ -142,7 +142,7 @@ fn a_loop_opens_node_after_node() {
 #[test]
 fn a_copied_name_throws_nobody_out() {
     run(
-        "strangers::a_copied_name_throws_nobody_out",
+        "strangers::duplicate_name_does_not_evict_a_live_member",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let victim = cluster.standby().await?;
@@ -223,7 +223,7 @@ async fn challenge(scenario: &Scenario, cluster: &ServerCluster, index: usize) -
 #[test]
 fn the_stored_root_key_is_for_members() {
     run(
-        "strangers::the_stored_root_key_is_for_members",
+        "strangers::join_challenge_does_not_reveal_the_root_key",
         async |scenario| {
             let options = with_key_file(scenario.dir(), 2)?;
             let mut cluster =

@@ -33,7 +33,7 @@ struct Pair {
 #[test]
 fn times_do_not_tell_what_is_there() {
     run(
-        "timing::times_do_not_tell_what_is_there",
+        "timing::timing_does_not_reveal_existence",
         async |scenario| {
             let cluster = start(scenario, ServerOptions::new(1)?).await?;
             let client = cluster.client()?;

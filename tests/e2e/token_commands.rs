@@ -26,7 +26,7 @@ struct Step<'a> {
 /// Also fails if the page marks a difference from OpenBao without explaining it.
 #[test]
 fn what_tutorials_type_is_answered_as_they_say() {
-    run("token_commands::tutorials", async |scenario| {
+    run("token_commands::token_commands_match_the_documented_output", async |scenario| {
         let steps = steps(PAGE)?;
         ensure(steps.len() > 35, || format!("{} commands", steps.len()))?;
         differences_have_reasons(&steps)?;

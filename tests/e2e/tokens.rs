@@ -41,7 +41,7 @@ async fn everywhere(cluster: &ServerCluster, token: &Secret, lives: bool) -> Out
 /// its parent's revocation is acknowledged.
 #[test]
 fn batch_tokens_live_and_die_on_every_node() {
-    run("tokens::batch_tokens_live_and_die", async |scenario| {
+    run("tokens::batch_token_lifecycle_on_every_node", async |scenario| {
         let mut cluster = three(scenario).await?;
         for index in ALL {
             let root = cluster.root_at(index)?;
@@ -108,7 +108,7 @@ fn batch_tokens_live_and_die_on_every_node() {
 /// Every invalid batch token gets the same error as an unknown token.
 #[test]
 fn a_forged_batch_token_is_no_token() {
-    run("tokens::a_forged_batch_token", async |scenario| {
+    run("tokens::forged_batch_token_is_rejected", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let root = cluster.root();
         let (token, _) = make(&cluster.client()?, batch("good")).await?;
@@ -156,7 +156,7 @@ fn a_forged_batch_token_is_no_token() {
 /// forwards the call.
 #[test]
 fn a_bound_token_is_good_from_its_network_alone() {
-    run("tokens::a_bound_token", async |scenario| {
+    run("tokens::cidr_bound_token_works_only_from_its_network", async |scenario| {
         let cluster = three(scenario).await?;
         let (inside, outside) = ([127, 0, 0, 77], [127, 0, 0, 1]);
         for kind in [TokenType::Service, TokenType::Batch] {

@@ -9,7 +9,7 @@ const RECIPE: &str = include_str!("../../docs/totp.md");
 
 #[test]
 fn the_recipe_for_totp_works() {
-    run("totp::the_recipe_for_totp_works", async |scenario| {
+    run("totp::totp_guide_works", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;
         let account = known.get("account").map(String::as_str);
@@ -22,7 +22,7 @@ fn the_recipe_for_totp_works() {
 /// See "totp" in docs/semantics.md.
 #[test]
 fn a_code_counts_once_over_all_nodes_and_a_leaders_death() {
-    run("totp::a_code_counts_once", async |scenario| {
+    run("totp::code_is_single_use_across_nodes_and_failover", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::to(&cluster, active, root.expose()).await?;

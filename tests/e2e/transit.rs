@@ -193,7 +193,7 @@ fn a_key_that_is_due_is_rotated_by_the_active_node() {
 /// with 503.
 #[test]
 fn many_sign_at_once() {
-    run("transit::many_sign_at_once", async |scenario| {
+    run("transit::many_concurrent_signatures_succeed", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (standby, root) = (cluster.standby().await?, cluster.root());
         let mut admin = Http::to(&cluster, standby, root.expose()).await?;
@@ -227,7 +227,7 @@ const RECIPE: &str = include_str!("../../docs/transit.md");
 
 #[test]
 fn the_recipe_for_transit_works() {
-    run("transit::the_recipe_for_transit_works", async |scenario| {
+    run("transit::transit_guide_works", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;
         let plaintext = known.get("plaintext").map(String::as_str);

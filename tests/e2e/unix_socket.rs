@@ -14,7 +14,7 @@ use crate::{ensure, make, raw, run, start, text, wish};
 /// A killed server leaves its socket file behind, and the next one reuses it.
 #[test]
 fn clients_are_served_at_a_file() {
-    run("unix_socket::clients_are_served", async |scenario| {
+    run("unix_socket::clients_are_served_over_a_unix_socket", async |scenario| {
         let file = scenario.dir().join("socket");
         let options = ServerOptions {
             top: format!(

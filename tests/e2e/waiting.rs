@@ -134,7 +134,7 @@ async fn read_all(cluster: &ServerCluster, path: &str, in_doubt: &[usize]) -> Ou
 /// seconds.
 #[test]
 fn a_wait_has_an_end() {
-    run("waiting::a_wait_has_an_end", async |scenario| {
+    run("waiting::wait_for_an_active_node_is_bounded", async |scenario| {
         let mut cluster = three(scenario).await?;
         let left = cluster.standby().await?;
         let root = cluster.root_at(left)?.with_retry_window(Duration::ZERO);

@@ -35,7 +35,7 @@ async fn unwrap(cluster: &ServerCluster, index: usize, token: &str) -> Outcome<A
 #[test]
 fn an_answer_is_opened_once_at_any_node() {
     run(
-        "wrapping::an_answer_is_opened_once_at_any_node",
+        "wrapping::wrapped_response_is_unwrapped_once_on_any_node",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let (active, standby) = (cluster.wait_active().await?, cluster.standby().await?);
@@ -182,7 +182,7 @@ const RECIPE: &str = include_str!("../../docs/cubbyhole-authentication.md");
 
 #[test]
 fn the_recipe_for_cubbyhole_authentication_works() {
-    let name = "wrapping::the_recipe_for_cubbyhole_authentication_works";
+    let name = "wrapping::cubbyhole_authentication_guide_works";
     run(name, async |scenario| {
         let cluster = three(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;

@@ -48,7 +48,7 @@ fn watch(cluster: &Cluster, last: &mut [u64; 3], what: &str) {
 
 #[test]
 fn one_clock_a_day_off() {
-    let scenario = Scenario::new("one_clock_a_day_off");
+    let scenario = Scenario::new("cluster_time_ignores_one_skewed_clock");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 2, "clock", &mut random);

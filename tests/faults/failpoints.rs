@@ -262,7 +262,7 @@ fn killed_while_the_log_is_truncated() {
 /// A node dies while creating its key pair, while bootstrapping a cluster, and while joining one.
 #[test]
 fn killed_while_it_gets_its_identity() {
-    let scenario = Scenario::new("killed_while_it_gets_its_identity");
+    let scenario = Scenario::new("killed_while_writing_its_identity");
     let point = "identity::before_rename";
     let mut cluster = Cluster::unstarted(&scenario, options(2));
     for index in 0..2 {

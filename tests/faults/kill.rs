@@ -103,7 +103,7 @@ fn all_nodes_killed_at_once() {
 /// Service resumes without it.
 #[test]
 fn hand_over_target_dies() {
-    let scenario = Scenario::new("hand_over_target_dies");
+    let scenario = Scenario::new("transfer_target_dies");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 4, "handover", &mut random);
@@ -148,7 +148,7 @@ fn hand_over_target_dies() {
 /// A leadership transfer under load loses no write.
 #[test]
 fn hand_over_under_load() {
-    let scenario = Scenario::new("hand_over_under_load");
+    let scenario = Scenario::new("leadership_transfer_under_load");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 8, "handover", &mut random);

@@ -285,7 +285,7 @@ fn reads_are_linearizable_under_faults() {
 /// nor ReadIndex.
 #[test]
 fn local_reads_are_found_out() {
-    let scenario = Scenario::new("local_reads_are_found_out");
+    let scenario = Scenario::new("checker_detects_stale_local_reads");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     for round in 0..10 {

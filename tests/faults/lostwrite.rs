@@ -182,7 +182,7 @@ fn a_file_survives_as_it_was_last_synced() {
 /// As a control, ignoring a sync must lose the file.
 #[test]
 fn a_swallowed_sync_loses_the_file() {
-    let scenario = Scenario::new("a_swallowed_sync_loses_the_file");
+    let scenario = Scenario::new("ignored_sync_loses_the_file");
     let disk = Disk {
         ignore_sync: vec!["kept/".to_owned()],
         ..Disk::default()

@@ -113,7 +113,7 @@ fn nodes_that_move_find_each_other() {
 /// A used join token admits only the node that used it. Expired and forged tokens admit none.
 #[test]
 fn tokens_are_for_one_node_and_a_short_time() {
-    let scenario = Scenario::new("tokens_are_for_one_node_and_a_short_time");
+    let scenario = Scenario::new("join_tokens_are_single_node_and_expire");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 1));
     let first = cluster.add("n2", "n2");
     let second = cluster.add("n3", "n3");
@@ -173,7 +173,7 @@ fn tokens_are_for_one_node_and_a_short_time() {
 /// A removed node cannot read through the others or disrupt them.
 #[test]
 fn a_removed_node_is_a_stranger() {
-    let scenario = Scenario::new("a_removed_node_is_a_stranger");
+    let scenario = Scenario::new("removed_node_cannot_read_or_disrupt");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 4));
     let load = Load::start(&cluster.controls(), 4, "removed", &mut random);
@@ -217,7 +217,7 @@ fn a_removed_node_is_a_stranger() {
 /// membership.
 #[test]
 fn the_id_of_a_removed_node_is_not_given_again() {
-    let scenario = Scenario::new("the_id_of_a_removed_node_is_not_given_again");
+    let scenario = Scenario::new("removed_node_id_is_not_reused");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let index = cluster.add("n4", "n4");
     cluster.restart(index);
@@ -255,7 +255,7 @@ fn the_id_of_a_removed_node_is_not_given_again() {
 /// including a join without a valid token.
 #[test]
 fn a_stranger_is_refused_on_every_peer_rpc() {
-    let scenario = Scenario::new("a_stranger_is_refused_on_every_peer_rpc");
+    let scenario = Scenario::new("every_peer_rpc_rejects_non_members");
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let before = cluster.nodes[0].status().unwrap();

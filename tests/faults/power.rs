@@ -84,7 +84,7 @@ fn power_cut_of_all_nodes() {
 /// writes.
 #[test]
 fn swallowed_syncs_are_found() {
-    let scenario = Scenario::new("swallowed_syncs_are_found");
+    let scenario = Scenario::new("ignored_syncs_are_detected");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, options(3));
     // The cluster's setup is on disk, but later writes will not be.
@@ -109,7 +109,7 @@ fn swallowed_syncs_are_found() {
 /// short, and refuses to start.
 #[test]
 fn lost_log_syncs_are_refused_at_start() {
-    let scenario = Scenario::new("lost_log_syncs_are_refused_at_start");
+    let scenario = Scenario::new("lost_log_syncs_prevent_startup");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, options(1));
     cluster.cut_power(None);
@@ -127,7 +127,7 @@ fn lost_log_syncs_are_refused_at_start() {
 /// restored from a backup.
 #[test]
 fn older_log_is_refused_at_start() {
-    let scenario = Scenario::new("older_log_is_refused_at_start");
+    let scenario = Scenario::new("older_log_prevents_startup");
     let mut random = scenario.random();
     let mut cluster = Cluster::start(&scenario, ClusterOptions::new(NODE, 3));
     let load = Load::start(&cluster.controls(), 4, "older", &mut random);

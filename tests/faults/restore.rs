@@ -96,7 +96,7 @@ fn killed_at_each_step_of_a_restore() {
 /// The node dies while chunks are being staged. Nothing is restored, and the chunks are deleted.
 #[test]
 fn killed_while_pieces_are_staged() {
-    let scenario = Scenario::new("killed_while_pieces_are_staged");
+    let scenario = Scenario::new("killed_while_chunks_are_staged");
     let mut cluster = Cluster::unstarted(&scenario, ClusterOptions::new(NODE, 1));
     cluster.bootstrap();
     let active = cluster.wait_active();

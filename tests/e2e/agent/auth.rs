@@ -59,7 +59,7 @@ auto_auth {
 
 #[test]
 fn an_agent_stays_logged_in_whatever_happens() {
-    run("agent::auth::stays_logged_in", async |scenario| {
+    run("agent::auth::agent_stays_logged_in_across_failover_and_revocation", async |scenario| {
         let mut cluster = three(scenario).await?;
         let folder = scenario.dir();
         let role = json!({"token_ttl": "6s", "token_policies": "default"});
@@ -109,7 +109,7 @@ fn an_agent_stays_logged_in_whatever_happens() {
 /// As its token nears expiry, the agent reads the file again. Finding the same token must not make it loop ever faster.
 #[test]
 fn a_token_file_is_read_at_a_pace_until_it_has_another_token() {
-    run("agent::auth::a_token_file_is_read", async |scenario| {
+    run("agent::auth::token_file_is_polled_with_backoff_until_it_changes", async |scenario| {
         let mut cluster = three(scenario).await?;
         let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;
         let (file, sink) = (scenario.dir().join("own"), scenario.dir().join("token"));
@@ -254,7 +254,7 @@ fn an_agent_logs_in_by_each_method() {
 
 #[test]
 fn an_agent_logs_in_by_keys_of_aws() {
-    run("agent::auth::aws", async |scenario| {
+    run("agent::auth::agent_logs_in_with_aws_credentials", async |scenario| {
         let moto = Moto::start(&scenario.logs())?;
         let cluster = crate::one(scenario).await?;
         let mut http = Http::to(&cluster, 0, cluster.root().expose()).await?;

@@ -66,7 +66,7 @@ pub(super) fn from(cache: &str, answer: Answer) -> Outcome<Value> {
 
 #[test]
 fn what_is_on_a_lease_is_asked_for_once() {
-    run("agent::cache::asked_for_once", async |scenario| {
+    run("agent::cache::leased_responses_are_cached", async |scenario| {
         let bench = Bench::new(scenario).await?;
         let root = bench.cluster.root().expose().to_owned();
         let (grant, wish) = ("sys/leases/grant/app", r#"{"ttl":"50s"}"#);

@@ -99,7 +99,7 @@ async fn follow(scenario: &Scenario, postgres: &Postgres) -> Outcome<()> {
 
 #[test]
 fn the_ten_minutes_work() {
-    let name = "agent::page::the_ten_minutes_work";
+    let name = "agent::page::agent_quick_start_works";
     if postgres::programs().is_none() {
         return say_skipped(name, "PostgreSQL isn't installed");
     }

@@ -46,7 +46,7 @@ async fn outlive(bench: &Bench, count: usize, ttl: Duration) -> Outcome<()> {
 /// `make agent-full` runs this with 10,000 leases.
 #[test]
 fn leases_live_through_the_death_of_the_active_node() {
-    run("agent::renewal::leases_live_through", async |scenario| {
+    run("agent::renewal::leases_survive_failover", async |scenario| {
         let (count, ttl) = match scale() {
             1 => (500, Duration::from_secs(24)),
             _ => (10_000, Duration::from_secs(60)),
@@ -102,7 +102,7 @@ async fn take_all_streams(client: Client) -> Outcome<Vec<Watch>> {
 
 #[test]
 fn leases_live_on_where_no_stream_can_be_opened() {
-    run("agent::renewal::leases_live_on_where", async |scenario| {
+    run("agent::renewal::leases_are_renewed_when_no_stream", async |scenario| {
         let bench = Bench::new(scenario).await?;
         let token = Secret::new(bench.token.as_str());
         let mut http = bench.http("").await?;
@@ -136,7 +136,7 @@ fn leases_live_on_where_no_stream_can_be_opened() {
 
 #[test]
 fn no_service_loses_anything_by_sharing_an_agent() {
-    run("agent::renewal::no_service_loses", async |scenario| {
+    run("agent::renewal::services_sharing_an_agent", async |scenario| {
         let bench = Bench::new(scenario).await?;
         let mut http = bench.http("").await?;
         let limited = http

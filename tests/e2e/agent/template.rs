@@ -123,7 +123,7 @@ fn a_program_gets_secrets_and_signals() {
 
 #[test]
 fn an_init_container_ends_once_all_is_written() {
-    run("agent::template::init_container", async |scenario| {
+    run("agent::template::init_container_exits_after", async |scenario| {
         let (cluster, _http) = with_secret(scenario).await?;
         let once = "exit_after_auth = true\n";
         let config = format!("{once}{APPROLE}{FILES}");
@@ -154,7 +154,7 @@ template {
 
 #[test]
 fn no_file_keeps_what_was_revoked_elsewhere() {
-    run("agent::template::no_file_keeps", async |scenario| {
+    run("agent::template::external_revocation_rerenders", async |scenario| {
         let (cluster, mut http) = with_secret(scenario).await?;
         let agent = Agent::start(scenario, &cluster, "agent", &format!("{APPROLE}{ENDING}"))?;
         for (file, path, field) in [
@@ -174,7 +174,7 @@ fn no_file_keeps_what_was_revoked_elsewhere() {
 
 #[test]
 fn sighup_brings_other_templates_and_keeps_their_leases() {
-    run("agent::template::sighup", async |scenario| {
+    run("agent::template::sighup_reloads_templates", async |scenario| {
         let (cluster, mut http) = with_secret(scenario).await?;
         let folder = scenario.dir();
         let mut agent = Agent::start(scenario, &cluster, "agent", APPROLE)?;

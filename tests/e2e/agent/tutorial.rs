@@ -24,7 +24,7 @@ const CREATE: &str = "vault token create -ttl=12m";
 
 #[test]
 fn it_works_with_our_command_line() {
-    run("agent::tutorial::it_works_with_our", async |scenario| {
+    run("agent::tutorial::tutorial_works_with_the_tenure_cli", async |scenario| {
         follow(scenario, &tenure_binary()?).await
     });
 }
@@ -32,7 +32,7 @@ fn it_works_with_our_command_line() {
 #[test]
 fn it_works_with_openbaos_command_line() {
     run(
-        "agent::tutorial::it_works_with_openbaos",
+        "agent::tutorial::tutorial_works_with_the_openbao_cli",
         async |scenario| follow(scenario, &installed("bao", &[])?).await,
     );
 }

@@ -12,7 +12,7 @@ const ADDRESS: &str = "127.0.0.1:8200";
 #[test]
 fn the_recipe_for_audits_works() {
     run(
-        "audit::recipe::the_recipe_for_audits_works",
+        "audit::recipe::audit_guide_works",
         async |scenario| {
             let blocks = PAGE.split("```sh\n").skip(1);
             let blocks: Vec<_> = blocks.filter_map(|rest| rest.split("```").next()).collect();

@@ -43,7 +43,7 @@ fn counts(cluster: &ServerCluster) -> Outcome<BTreeMap<(String, String), Vec<usi
 /// Fails if a standby also records the calls that it forwards.
 #[test]
 fn every_call_is_recorded_once_where_it_is_carried_out() {
-    let name = "audit::records::every_call_is_recorded_once_where_it_is_carried_out";
+    let name = "audit::records::every_call_is_recorded_once_where_it_executes";
     run(name, async |scenario| {
         let mut cluster = start(scenario, with_file(3)?).await?;
         let standby = cluster.standby().await?;

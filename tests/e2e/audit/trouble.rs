@@ -73,7 +73,7 @@ async fn shows(cluster: &mut ServerCluster, index: usize) -> Outcome<()> {
 #[test]
 fn a_full_disk_refuses_calls() {
     run(
-        "audit::trouble::a_full_disk_refuses_calls",
+        "audit::trouble::full_disk_rejects_calls",
         async |scenario| {
             let options = ServerOptions {
                 launcher: IGNORE_XFSZ.map(str::to_owned).to_vec(),
@@ -121,7 +121,7 @@ fn a_full_disk_refuses_calls() {
 /// device is added with SIGHUP.
 #[test]
 fn a_device_that_hangs_stops_nobody() {
-    let name = "audit::trouble::a_device_that_hangs_stops_nobody";
+    let name = "audit::trouble::hung_device_does_not_stop_the_cluster";
     run(name, async |scenario| {
         let mut cluster = start(scenario, with_file(3)?).await?;
         let active = cluster.wait_active().await?;
@@ -199,7 +199,7 @@ fn a_device_that_hangs_stops_nobody() {
 /// commit, and a retry with the same request ID runs as a new call.
 #[test]
 fn what_a_call_made_ends_when_its_answer_cannot_be_recorded() {
-    let name = "audit::trouble::what_a_call_made_ends_when_its_answer_cannot_be_recorded";
+    let name = "audit::trouble::unrecorded_response_revokes_what_it_created";
     run(name, async |scenario| {
         let mut cluster = start(scenario, with_file(1)?).await?;
         let pipe = cluster.node(0)?.dir.join("pipe");

@@ -20,7 +20,7 @@ async fn begin(cluster: &ServerCluster, moto: &mut Moto, index: usize) -> Outcom
 /// AWS completes a request even after the client has disconnected.
 #[test]
 fn who_goes_away_leaves_no_user() {
-    run("aws::broken_off::who_goes_away", async |scenario| {
+    run("aws::interrupted::disconnected_client_leaves_no_user", async |scenario| {
         let (cluster, mut moto, mut http) = with_aws(scenario).await?;
         begin(&cluster, &mut moto, 1).await?;
         moto.process.resume();
@@ -41,7 +41,7 @@ fn who_goes_away_leaves_no_user() {
 
 #[test]
 fn a_node_that_dies_leaves_no_user() {
-    run("aws::broken_off::a_node_that_dies", async |scenario| {
+    run("aws::interrupted::a_node_that_dies", async |scenario| {
         let (mut cluster, mut moto, _http) = with_aws(scenario).await?;
         let active = cluster.wait_active().await?;
         begin(&cluster, &mut moto, active).await?;

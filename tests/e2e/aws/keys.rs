@@ -7,7 +7,7 @@ use crate::{paths::Shell, recipes, run, text};
 /// it.
 #[test]
 fn a_key_works_as_long_as_its_lease_lives() {
-    run("aws::keys::a_key_works_as_long", async |scenario| {
+    run("aws::keys::credentials_work_until_their_lease_is_revoked", async |scenario| {
         let (mut cluster, moto, mut http) = with_aws(scenario).await?;
         let policy = json!({"policy": "path \"aws/creds/reader\" { capabilities = [\"read\"] }"});
         let path = "sys/policies/acl/reader";
@@ -168,7 +168,7 @@ const RECIPE: &str = include_str!("../../../docs/aws.md");
 
 #[test]
 fn the_recipe_for_keys_of_aws_works() {
-    run("aws::keys::the_recipe_for_keys", async |scenario| {
+    run("aws::keys::aws_guide_works", async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
         let cluster = three(scenario).await?;
         // The guide rotates the first user's key, so logins need a second user.

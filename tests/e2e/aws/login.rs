@@ -53,7 +53,7 @@ async fn log_in(http: &mut Http, role: &str, headers: &str) -> Outcome<Answer> {
 
 #[test]
 fn users_and_roles_of_aws_log_in() {
-    run("aws::login::users_and_roles", async |scenario| {
+    run("aws::login::iam_users_and_roles_log_in", async |scenario| {
         let (cluster, moto, mut http) = with_aws(scenario).await?;
         let client = json!({
             "access_key": moto.admin.id,

@@ -11,7 +11,7 @@ const PAGE: &str = include_str!("../../../docs/aws.md");
 /// Uses the `seal` stanza from the guide, with credentials from the environment.
 #[test]
 fn nodes_open_themselves_by_kms() {
-    run("aws::seal::nodes_open_themselves", async |scenario| {
+    run("aws::seal::nodes_auto_unseal_with_kms", async |scenario| {
         let mut moto = Moto::start(&scenario.logs())?;
         let mut options = ServerOptions::new(3)?;
         let stanza = PAGE

@@ -13,7 +13,7 @@ use crate::{ensure, run, text, three};
 #[test]
 fn what_is_not_a_whole_snapshot_changes_nothing() {
     run(
-        "backup::broken::what_is_not_a_whole_snapshot_changes_nothing",
+        "backup::broken::damaged_snapshot_changes_nothing",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let root = cluster.client()?;
@@ -115,7 +115,7 @@ fn begin(client: Client, file: &[u8]) -> (tokio::task::JoinHandle<Outcome<()>>, 
 #[test]
 fn a_restore_that_breaks_off_changes_nothing() {
     run(
-        "backup::broken::a_restore_that_breaks_off_changes_nothing",
+        "backup::broken::interrupted_restore_changes_nothing",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let root = cluster.client()?;

@@ -157,7 +157,7 @@ async fn is_the_saved_one(
 #[test]
 fn a_snapshot_under_other_keys_seals_by_force_alone() {
     run(
-        "backup::exact::a_snapshot_under_other_keys_seals_by_force_alone",
+        "backup::exact::foreign_snapshot_requires_force_and_seals",
         async |scenario| {
             let (dir, logs) = (scenario.dir().join("other"), scenario.logs().join("other"));
             let other = ServerCluster::start(&dir, &logs, ServerOptions::new(1)?).await?;
@@ -237,7 +237,7 @@ fn a_snapshot_under_other_keys_seals_by_force_alone() {
 #[test]
 fn what_a_restore_takes_back_is_not_passed_over() {
     run(
-        "backup::exact::what_a_restore_takes_back",
+        "backup::exact::rollback_by_a_restore_is_never_silent",
         async |scenario| {
             let mut cluster = start(scenario, ServerOptions::new(1)?).await?;
             let root = cluster.client()?;

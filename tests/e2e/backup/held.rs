@@ -24,7 +24,7 @@ fn rows(state: &std::collections::BTreeMap<Vec<u8>, Record>, table: [u8; 2]) -> 
 #[test]
 fn what_has_ended_stays_until_it_is_resumed() {
     run(
-        "backup::held::what_has_ended_stays_until_it_is_resumed",
+        "backup::held::expired_records_remain_until_expiration_resumes",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let root = cluster.client()?;

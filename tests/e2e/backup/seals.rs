@@ -95,7 +95,7 @@ fn a_snapshot_of_another_seal_is_rejected() {
 /// The root key was replaced after the snapshot, and the seal key that wrapped it is gone.
 #[test]
 fn an_own_snapshot_outlives_its_seal_key() {
-    run("backup::seals::an_own_snapshot", async |scenario| {
+    run("backup::seals::own_snapshot_is_restorable_after_seal_key_rotation", async |scenario| {
         let mut cluster = start_with_key(scenario, 1).await?;
         let file = save(&cluster.client()?).await?;
         let root = cluster.client()?;

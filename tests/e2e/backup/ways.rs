@@ -51,7 +51,7 @@ fn names(dir: &Path) -> Outcome<Vec<String>> {
 #[test]
 fn the_command_line_saves_and_restores() {
     run(
-        "backup::ways::the_command_line_saves_and_restores",
+        "backup::interfaces::cli_saves_and_restores",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let root = cluster.client()?;
@@ -148,7 +148,7 @@ async fn interrupted(cluster: &ServerCluster, dir: &Path) -> Outcome<()> {
 /// Saves and restores over HTTP through the active node and a standby.
 #[test]
 fn http_saves_and_restores() {
-    run("backup::ways::http_saves_and_restores", async |scenario| {
+    run("backup::interfaces::http_saves_and_restores", async |scenario| {
         let mut cluster = three(scenario).await?;
         let root = cluster.client()?;
         let token = cluster.root();
@@ -198,7 +198,7 @@ fn http_saves_and_restores() {
 /// upload.
 #[test]
 fn who_may() {
-    run("backup::ways::who_may", async |scenario| {
+    run("backup::interfaces::snapshot_operations_require_sudo", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
         let file = save(&root).await?;

@@ -31,7 +31,7 @@ fn is_made(database: &Postgres, pid: &str) -> Outcome<()> {
 /// its lease was revoked in the meantime.
 #[test]
 fn who_goes_away_leaves_no_user() {
-    run("database::broken_off::who_goes_away", async |scenario| {
+    run("database::interrupted::abandoned_request_leaves_no_user", async |scenario| {
         let (cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let root = cluster.root();
         // The caller disconnects.
@@ -71,7 +71,7 @@ fn who_goes_away_leaves_no_user() {
 #[test]
 fn a_user_that_comes_too_late_never_comes() {
     run(
-        "database::broken_off::a_user_that_comes_too_late",
+        "database::interrupted::late_creation_never_takes_effect",
         async |scenario| {
             let (mut cluster, database, _http) = with_database(scenario, ("1h", "1h")).await?;
             let root = cluster.root();
@@ -122,7 +122,7 @@ async fn is_refused(asked: JoinHandle<Outcome<Answer>>) -> Outcome<()> {
 #[test]
 fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
     run(
-        "database::broken_off::a_request_that_is",
+        "database::interrupted::a_request_that_is",
         async |scenario| {
             let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
             let root = cluster.root();
@@ -165,7 +165,7 @@ fn a_request_that_is_repeated_over_a_failover_leaves_one_user() {
 /// Fails if an unmount does not wait for users that are being created.
 #[test]
 fn an_unmount_takes_the_user_that_is_being_made() {
-    run("database::broken_off::an_unmount_takes", async |scenario| {
+    run("database::interrupted::unmount_revokes_a_user_that_is_being_created", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let asked = begin(&mut cluster, ("GET", "db/creds/slow"), json!({})).await?;
         let pid = making(&database).await?;
@@ -182,7 +182,7 @@ fn an_unmount_takes_the_user_that_is_being_made() {
 
 #[test]
 fn a_renewal_that_breaks_off_keeps_no_user() {
-    run("database::broken_off::a_renewal_that", async |scenario| {
+    run("database::interrupted::interrupted_renewal_leaves_no_user", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let slow = json!({
             "creation_statements": CREATION,
@@ -223,7 +223,7 @@ fn a_renewal_that_breaks_off_keeps_no_user() {
 
 #[test]
 fn an_end_that_breaks_off_is_finished_by_the_next_node() {
-    run("database::broken_off::an_end_that", async |scenario| {
+    run("database::interrupted::interrupted_revocation_is_finished_after", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let slow = json!({
             "creation_statements": CREATION,

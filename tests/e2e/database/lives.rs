@@ -8,7 +8,7 @@ use crate::{recipes, run};
 /// Fails if removing a lease does not queue its credential for revocation.
 #[test]
 fn a_user_lives_as_long_as_its_lease() {
-    run("database::lives::a_user_lives_as_long", async |scenario| {
+    run("database::lifecycle::user_exists_as_long_as_its_lease", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("10m", "1h")).await?;
         let policy = json!({"policy": "path \"db/creds/app\" { capabilities = [\"read\"] }"});
         let (path, policy) = ("sys/policies/acl/orders", policy.to_string());
@@ -110,7 +110,7 @@ fn a_user_lives_as_long_as_its_lease() {
 #[test]
 fn a_database_that_was_away_keeps_no_user() {
     run(
-        "database::lives::a_database_that_was_away",
+        "database::lifecycle::users_are_revoked_after_a_database_outage",
         async |scenario| {
             let (_cluster, mut database, mut http) = with_database(scenario, ("4s", "1h")).await?;
             for _ in 0..20 {
@@ -165,7 +165,7 @@ fn a_database_that_was_away_keeps_no_user() {
 #[test]
 fn a_database_that_is_away_holds_up_no_other_one() {
     run(
-        "database::lives::a_database_that_is_away_holds_up",
+        "database::lifecycle::database_outage_does_not_block_other_databases",
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
             let mut away = Postgres::start(&scenario.dir().join("away"))?;
@@ -204,7 +204,7 @@ const RECIPE: &str = include_str!("../../../docs/database.md");
 #[test]
 fn the_recipe_for_databases_works() {
     run(
-        "database::lives::the_recipe_for_databases_works",
+        "database::lifecycle::database_guide_works",
         async |scenario| {
             let database = Postgres::start(&scenario.logs())?;
             let statements = RECIPE

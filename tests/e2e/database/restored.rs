@@ -7,7 +7,7 @@ use crate::run;
 /// A user created after the snapshot has Tenure's marker but no lease, and must be dropped.
 #[test]
 fn no_user_is_left_that_a_snapshot_does_not_know() {
-    run("database::restored::no_user_is_left", async |scenario| {
+    run("database::restored::users_missing_from_the_snapshot_are_dropped", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let answer = http.ask("GET", "db/creds/app", "").await?.must_be(200)?;
         let known = User::of(&answer)?;
@@ -34,7 +34,7 @@ fn no_user_is_left_that_a_snapshot_does_not_know() {
 /// Fails if the expiration hold also blocks the cleanup after a revocation.
 #[test]
 fn revocations_end_users_while_expiration_is_held() {
-    run("database::restored::revocations_end", async |scenario| {
+    run("database::restored::revocations_drop_users_while_expiration_is_held", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         let (root, client) = (cluster.root(), cluster.client()?);
         let file = save(&client).await?;

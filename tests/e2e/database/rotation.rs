@@ -76,7 +76,7 @@ fn no_admin_password_is_lost() {
 /// sent to the database.
 #[test]
 fn a_static_role_has_a_new_password_now_and_then() {
-    run("database::rotation::a_static_role", async |scenario| {
+    run("database::rotation::static_role_password_rotates_periodically", async |scenario| {
         let (mut cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
         database.sql(
             "CREATE ROLE report LOGIN PASSWORD 'first'; GRANT report TO admin WITH ADMIN OPTION;

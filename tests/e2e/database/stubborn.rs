@@ -9,7 +9,7 @@ const PREFIX: &str = "sys/leases/revoke-prefix/db";
 #[test]
 fn who_can_not_be_ended_holds_up_nobody() {
     run(
-        "database::stubborn::who_can_not_be_ended",
+        "database::stubborn::stuck_revocation_does_not_block_others",
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
             database.sql("CREATE TABLE gate AS SELECT 1 AS shut; GRANT SELECT ON gate TO admin")?;
@@ -49,7 +49,7 @@ fn who_can_not_be_ended_holds_up_nobody() {
 #[test]
 fn what_statements_say_leaves_no_user() {
     run(
-        "database::stubborn::what_statements_say",
+        "database::stubborn::unusual_statements_leave_no_user",
         async |scenario| {
             let (_cluster, database, mut http) = with_database(scenario, ("1h", "1h")).await?;
             // The admin cannot take over a user that is its own member until that membership is

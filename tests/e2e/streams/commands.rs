@@ -56,7 +56,7 @@ fn lines(process: &Process) -> Outcome<Vec<serde_json::Value>> {
 #[test]
 fn a_watch_by_the_program() {
     run(
-        "streams::commands::a_watch_by_the_program",
+        "streams::commands::cli_watch_prints_each_event_once",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let root = cluster.root();
@@ -117,7 +117,7 @@ fn a_watch_by_the_program() {
 #[test]
 fn leases_kept_alive_by_the_program() {
     run(
-        "streams::commands::leases_kept_alive_by_the_program",
+        "streams::commands::cli_keep_alive_renews_across_failover",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let root = cluster.client()?;

@@ -74,7 +74,7 @@ async fn all_end(streams: Vec<Streams>, root: &Client, reason: &str) -> Outcome<
 /// if a watch rechecks its caller only when it has events to deliver.
 #[test]
 fn with_their_token() {
-    run("streams::ends::with_their_token", async |scenario| {
+    run("streams::closing::streams_close_with_their_token", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
         root.write_policy("ends", WATCHER).await.map_err(text)?;
@@ -130,7 +130,7 @@ fn with_their_token() {
 /// Sealing a node closes its streams, and clients resume them on another node.
 #[test]
 fn with_their_node() {
-    run("streams::ends::with_their_node", async |scenario| {
+    run("streams::closing::streams_close_when_their_node_is_sealed", async |scenario| {
         let mut cluster = three(scenario).await?;
         let standby = cluster.standby().await?;
         let third = 3 - standby - cluster.wait_active().await?;

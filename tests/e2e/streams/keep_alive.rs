@@ -45,7 +45,7 @@ async fn fill(cluster: &ServerCluster, token: &Secret) -> Outcome<Vec<String>> {
 #[test]
 fn thousands_over_a_failover() {
     run(
-        "streams::keep_alive::thousands_over_a_failover",
+        "streams::keep_alive::thousands_of_leases_survive_failover",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let (token, _) = make(&cluster.client()?, wish("fleet")).await?;
@@ -105,7 +105,7 @@ fn thousands_over_a_failover() {
 /// order, and the others are renewed. Each message consumes one use of the token.
 #[test]
 fn one_by_one() {
-    run("streams::keep_alive::one_by_one", async |scenario| {
+    run("streams::keep_alive::errors_are_reported_per_lease", async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
         let (owner, _) = make(&root, wish("owner")).await?;

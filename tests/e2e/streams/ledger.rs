@@ -84,7 +84,7 @@ fn read(client: &Client, start: u64) -> JoinHandle<Outcome<Vec<LeaseEvent>>> {
 #[test]
 fn nothing_is_lost_or_shown_twice() {
     run(
-        "streams::ledger::nothing_is_lost_or_shown_twice",
+        "streams::ledger::no_event_is_lost_or_duplicated",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let start = opened(watch(&cluster.client()?, "ledger", None)).await?;

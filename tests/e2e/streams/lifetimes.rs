@@ -69,7 +69,7 @@ async fn ended(lifetimes: &Lifetimes, wanted: &Renewable) -> Outcome<Duration> {
 /// and another takes over when it is revoked.
 #[test]
 fn what_ends_anywhere_is_told() {
-    let name = "streams::lifetimes::what_ends_anywhere_is_told";
+    let name = "streams::lifetimes::revocation_through_any_node_is_reported";
     run(name, async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
@@ -107,7 +107,7 @@ fn what_ends_anywhere_is_told() {
 #[test]
 #[ignore = "takes minutes"]
 fn ten_thousand_live_over_a_failover() {
-    let name = "streams::lifetimes::ten_thousand_live_over_a_failover";
+    let name = "streams::lifetimes::ten_thousand_tokens_survive_failover";
     run(name, async |scenario| {
         let mut cluster = three(scenario).await?;
         let root = cluster.client()?.with_deadline(Duration::from_secs(30));

@@ -74,7 +74,7 @@ fn ended(position: u32) -> impl Fn(&WatchResponse) -> bool {
 /// token is reported in the first message.
 #[test]
 fn ends_are_told_wherever_they_come_from() {
-    let name = "streams::named::ends_are_told_wherever_they_come_from";
+    let name = "streams::named::revocations_of_named_tokens_are_reported";
     run(name, async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;
@@ -187,7 +187,7 @@ fn acting_for(token: &Secret, leases: &[&String]) -> TokenRenewal {
 /// Fails if the leases are renewed as the stream's own token.
 #[test]
 fn a_message_acts_for_others() {
-    let name = "streams::named::a_message_acts_for_others";
+    let name = "streams::named::keep_alive_acts_for_named_tokens";
     run(name, async |scenario| {
         let cluster = three(scenario).await?;
         let root = cluster.client()?;

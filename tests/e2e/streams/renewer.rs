@@ -48,7 +48,7 @@ async fn news<T>(
 #[test]
 fn alive_over_a_failover_and_no_longer_than_the_renewer() {
     run(
-        "streams::renewer::alive_over_a_failover_and_no_longer_than_the_renewer",
+        "streams::renewer::renews_across_failover_until_dropped",
         async |scenario| {
             let mut cluster = three(scenario).await?;
             let root = cluster.client()?;
@@ -112,7 +112,7 @@ fn alive_over_a_failover_and_no_longer_than_the_renewer() {
 #[test]
 fn what_the_application_is_told() {
     run(
-        "streams::renewer::what_the_application_is_told",
+        "streams::renewer::renewer_reports_status_changes",
         async |scenario| {
             let cluster = three(scenario).await?;
             let root = cluster.client()?;

@@ -21,7 +21,7 @@ const GRANTS: usize = 20;
 #[test]
 fn each_is_shown_what_it_may_see() {
     run(
-        "streams::scopes::each_is_shown_what_it_may_see",
+        "streams::scopes::watch_delivers_only_authorized_events",
         async |scenario| {
             let cluster = three(scenario).await?;
             let root = cluster.client()?;
@@ -94,7 +94,7 @@ fn each_is_shown_what_it_may_see() {
 #[test]
 fn what_is_told_can_be_read() {
     run(
-        "streams::scopes::what_is_told_can_be_read",
+        "streams::scopes::delivered_event_is_readable_on_every_node",
         async |scenario| {
             let cluster = three(scenario).await?;
             for index in 0..3 {
@@ -135,7 +135,7 @@ fn what_is_told_can_be_read() {
 #[test]
 fn tombstones_are_told_once() {
     run(
-        "streams::scopes::tombstones_are_told_once",
+        "streams::scopes::tombstones_are_reported_once",
         async |scenario| {
             let cluster = three(scenario).await?;
             let root = cluster.client()?;

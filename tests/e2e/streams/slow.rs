@@ -51,7 +51,7 @@ async fn read(
 #[test]
 fn a_reader_that_does_not_read() {
     run(
-        "streams::slow::a_reader_that_does_not_read",
+        "streams::slow::slow_consumer_is_disconnected_and_can_resume",
         async |scenario| {
             let cluster = three(scenario).await?;
             let root = cluster.client()?;

@@ -18,7 +18,7 @@ const CLOCKS: Duration = Duration::from_secs(60);
 #[test]
 fn compacted_with_a_list_to_start_from() {
     run(
-        "streams::start::compacted_with_a_list_to_start_from",
+        "streams::start::compacted_watch_restarts_from_a_list",
         async |scenario| {
             let options = ServerOptions {
                 clocks: true,
