@@ -137,7 +137,7 @@ fn reflection_speaks_v1alpha_too() {
         };
         let answers = client.server_reflection_info(tokio_stream::once(request));
         let mut answers = answers.await.map_err(text)?.into_inner();
-        let answer = answers.message().await.map_err(text)?.ok_or("no answer")?;
+        let answer = answers.message().await.map_err(text)?.ok_or("no response")?;
         match answer.message_response {
             Some(MessageResponse::FileDescriptorResponse(found)) => {
                 ensure(!found.file_descriptor_proto.is_empty(), || "no file".into())

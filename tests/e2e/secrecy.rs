@@ -98,7 +98,7 @@ async fn leases(cluster: &ServerCluster, index: usize) -> Outcome<()> {
     let found = elsewhere.lookup_lease(&granted.lease_id).await;
     let payload = found.map_err(text)?.payload;
     ensure(payload == Some(name("payload").into_bytes()), || {
-        "another payload".into()
+        "the payload read back differs".into()
     })?;
     let listed = elsewhere.list_leases(&path, 0, "").await.map_err(text)?;
     ensure(listed.leases.len() == 1, || {
@@ -204,7 +204,7 @@ async fn secrets(cluster: &ServerCluster, index: usize) -> Outcome<()> {
         root.write(write(&path, &body)).await.map_err(text)?;
         let read = elsewhere.read(&path, b"").await.map_err(text)?;
         let shown = String::from_utf8_lossy(&read.data).contains(&name("value"));
-        ensure(shown, || "another secret is read".into())?;
+        ensure(shown, || "the secret read back differs".into())?;
         // Invalid input must not be logged either.
         let broken = format!("{body}{}", name("broken"));
         let wrong = root.write(write(&format!("{path}x"), &broken)).await;
@@ -302,7 +302,7 @@ async fn work(cluster: &mut ServerCluster) -> Outcome<Vec<(&'static str, Vec<u8>
         root.write_policy(&policy, &rule).await.map_err(text)?;
         ensure(
             root.read_policy(&policy).await.map_err(text)? == rule,
-            || "another policy is shown".into(),
+            || "the policy read back differs".into(),
         )?;
         ensure(
             root.write_policy(&policy, &format!("{rule} QZJXKrule{index}VWPTGH"))

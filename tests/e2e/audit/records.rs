@@ -77,7 +77,7 @@ fn every_call_is_recorded_once_where_it_is_carried_out() {
         let mut snapshot = root.save_snapshot().await.map_err(text)?;
         while snapshot.piece().await.map_err(text)?.is_some() {}
 
-        let all = until("the watch has ended", SOON, async || {
+        let all = until("the closed watch is recorded", SOON, async || {
             let all = counts(&cluster)?;
             let watched = (
                 "sys/leases/watch/audited".to_owned(),
