@@ -1,4 +1,4 @@
-//! Machines that log in: what only a cluster shows of their secret ids, the recipe, and the command line.
+//! AppRole: secret ID use counts across a cluster, the guide, and the CLI.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const USES: usize = 60;
 
 #[test]
 fn the_recipe_for_approle_works() {
-    run("approle::the_recipe_for_approle_works", async |scenario| {
+    run("approle::approle_guide_works", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;
         let host = known.get("host").map(String::as_str);
@@ -21,7 +21,7 @@ fn the_recipe_for_approle_works() {
     });
 }
 
-/// How many tokens there are.
+/// Returns the number of tokens.
 async fn tokens(cluster: &ServerCluster, node: usize) -> Outcome<usize> {
     let mut admin = Http::to(cluster, node, cluster.root().expose()).await?;
     let listed = admin.ask("LIST", "auth/token/accessors", "").await?;
@@ -29,10 +29,11 @@ async fn tokens(cluster: &ServerCluster, node: usize) -> Outcome<usize> {
     Ok(listed["data"]["keys"].as_array().map_or(0, Vec::len))
 }
 
-/// semantics: "secret ids". A use whose answer was lost has made its token, and counts.
+/// See "secret ids" in docs/semantics.md. A login whose response was lost still created a token, so
+/// it counts as a use.
 #[test]
 fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
-    run("approle::uses_are_counted", async |scenario| {
+    run("approle::secret_id_uses_are_exact_across_nodes_and_failover", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::to(&cluster, active, root.expose()).await?;
@@ -53,7 +54,7 @@ fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
             let (mut http, proof) = (Http::to(&cluster, index % 3, "").await?, proof.clone());
             clients.spawn(async move {
                 let mut tokens = 0;
-                // Until its node is gone, or the secret id is used up.
+                // Log in until the node dies or the secret ID is used up.
                 while let Ok(answer) = http.ask("POST", "auth/approle/login", &proof).await {
                     match answer.status {
                         200 => tokens += 1,
@@ -64,7 +65,7 @@ fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
                 tokens
             });
         }
-        // In the midst of it.
+        // Kill the leader while logins are in progress.
         while tokens(&cluster, active).await? < before + USES / 4 {}
         cluster.node_mut(active)?.kill();
         let mut given = 0;
@@ -74,14 +75,14 @@ fn uses_are_counted_over_all_nodes_and_a_leaders_death() {
         let next = cluster.wait_active().await?;
         let made = tokens(&cluster, next).await? - before;
         ensure(made == USES && given <= USES && given > USES / 2, || {
-            format!("{USES} uses made {made} tokens, of which {given} were answered")
+            format!("{USES} uses created {made} tokens, of which clients received {given}")
         })
     });
 }
 
 #[test]
 fn machines_log_in_at_the_command_line() {
-    run("approle::machines_log_in", async |scenario| {
+    run("approle::approle_login_works_in_the_cli", async |scenario| {
         let cluster = start(scenario, ServerOptions::new(1)?).await?;
         let admin = Shell::of(&cluster, 0, scenario.dir())?;
         admin.good(&["auth", "enable", "approle"])?;

@@ -1,4 +1,4 @@
-//! One-time passwords: the recipe, and that a code counts once in the whole cluster.
+//! The TOTP engine: its guide, and single use of a code across the cluster.
 
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -9,7 +9,7 @@ const RECIPE: &str = include_str!("../../docs/totp.md");
 
 #[test]
 fn the_recipe_for_totp_works() {
-    run("totp::the_recipe_for_totp_works", async |scenario| {
+    run("totp::totp_guide_works", async |scenario| {
         let cluster = crate::one(scenario).await?;
         let known = recipes::follow(&cluster, RECIPE).await?;
         let account = known.get("account").map(String::as_str);
@@ -19,17 +19,17 @@ fn the_recipe_for_totp_works() {
     });
 }
 
-/// semantics: "totp".
+/// See "totp" in docs/semantics.md.
 #[test]
 fn a_code_counts_once_over_all_nodes_and_a_leaders_death() {
-    run("totp::a_code_counts_once", async |scenario| {
+    run("totp::code_is_single_use_across_nodes_and_failover", async |scenario| {
         let mut cluster = three(scenario).await?;
         let (active, root) = (cluster.wait_active().await?, cluster.root());
         let mut admin = Http::to(&cluster, active, root.expose()).await?;
         let mount = r#"{"type":"totp"}"#;
         let mounted = admin.ask("POST", "sys/mounts/totp", mount).await?;
         mounted.must_be(204)?;
-        // A day long, so that the test may take its time.
+        // A one-day period keeps the code valid for the whole test.
         let key = json!({ "key": "GEZDGNBVGY3TQOJQ", "period": "24h" }).to_string();
         let written = admin.ask("POST", "totp/keys/k", &key).await?;
         written.must_be(204)?;
