@@ -1,5 +1,5 @@
-//! What an audit may show of a call on the path of a mount, by the fields that its endpoint declares. It hashes
-//! nothing itself.
+//! Decides which fields of a request to a mount appear in plaintext in the audit log, from the
+//! endpoint's field declarations. The hashing itself happens elsewhere.
 
 use tenure_core::{policy::Operation, state::MountRecord};
 
@@ -8,27 +8,28 @@ use crate::{
     fields::{Field, FieldKind},
 };
 
-/// How an audit shows the value of a field.
+/// How a field's value appears in the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shown {
-    /// As it is.
+    /// In plaintext.
     InClear,
-    /// A hash stands for each text. Numbers and truths are as they are: nobody declares the field.
+    /// Strings are hashed; numbers and booleans are not. Applies to undeclared fields.
     TextsHashed,
-    /// A hash stands for whatever is in it: the field holds secrets.
+    /// All values are hashed, because the field holds secrets.
     AllHashed,
 }
 
-/// What the fields of a call are, and those of its answer, which have the names that they are written by.
+/// The declared fields of a request and of its response. Response fields use the names of the write
+/// endpoint's fields.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AuditedFields {
     own: &'static [Field],
-    /// Of a write to the same path: what is read there was written there.
+    /// The fields of the write endpoint at the same path, which a read returns.
     written: &'static [Field],
 }
 
 impl AuditedFields {
-    /// Those of a call on this path of a mount. What no backend serves has none.
+    /// Returns the fields of the endpoint at `path`, or no fields if no backend serves the path.
     pub fn of(mount: &MountRecord, path: &str, operation: Operation) -> Self {
         let above = mount.path.segments().count();
         let below: Vec<_> = path.split('/').skip(above).collect();
@@ -45,7 +46,7 @@ impl AuditedFields {
         }
     }
 
-    /// How the value of a field is shown.
+    /// Returns how the field `name` appears in the audit log.
     pub fn shown(&self, name: &str) -> Shown {
         let all = || self.own.iter().chain(self.written);
         let named = all().find(|field| field.name == name);

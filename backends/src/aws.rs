@@ -1,64 +1,67 @@
-//! What is asked of AWS: actions of IAM and STS. Whoever carries a call out finds keys, signs, and reads the answer.
+//! Describes calls to AWS IAM and STS. The server resolves credentials, signs the request and
+//! parses the response.
 
 pub use tenure_core::outbound::{AwsEndpoint, AwsKeys, AwsValues};
 use tenure_core::types::Secret;
 
-/// A call. It has no `Debug`: it holds secrets.
+/// A call to AWS. Does not implement `Debug` because it holds secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AwsCall {
-    /// Who calls, and where.
+    /// The credentials and endpoints to use.
     pub account: AwsAccount,
-    /// What is asked for.
+    /// The operation to perform.
     pub asked: AwsQuestion,
 }
 
-/// What is asked for.
+/// An operation on AWS.
 #[derive(Clone, PartialEq, Eq)]
 pub enum AwsQuestion {
-    /// An action.
+    /// An API action.
     Action(AwsAction),
-    /// Whether AWS knows the account's keys, which were made a moment ago: it takes some seconds until all of it does.
+    /// Waits until AWS accepts the account's newly created access key, which takes a few seconds to
+    /// propagate.
     NewKeys,
-    /// Who has signed this request of somebody else for their own identity. Only STS is asked.
+    /// Sends a client's signed `GetCallerIdentity` request to STS to identify the signer.
     Identity(SignedRequest),
 }
 
-/// Whose keys sign the calls, and where they go.
+/// The credentials that sign calls, and the endpoints that receive them.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AwsAccount {
-    /// The keys; `None`: those that the node finds, as AWS's own tools do.
+    /// The access key. If `None`, the node uses the default AWS credential chain.
     pub keys: Option<AwsKeys>,
-    /// Where IAM is.
+    /// The IAM endpoint.
     pub iam: AwsEndpoint,
-    /// Where STS is.
+    /// The STS endpoint.
     pub sts: AwsEndpoint,
-    /// How often a call is made again that AWS had no time for.
+    /// Maximum number of retries after a transient failure, such as throttling.
     pub retries_max: u32,
 }
 
-/// A service that is spoken to in queries, and answers in XML.
+/// An AWS service that uses the query protocol, with XML responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AwsService {
-    /// Users, roles and policies.
+    /// IAM: users, roles and policies.
     Iam,
-    /// Temporary keys, and who somebody is.
+    /// STS: temporary credentials and caller identity.
     Sts,
 }
 
-/// An action with its parameters.
+/// An API action and its parameters.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AwsAction {
-    /// Whose it is.
+    /// The service that offers the action.
     pub service: AwsService,
-    /// Its name.
+    /// The action's name, such as `CreateUser`.
     pub name: &'static str,
-    /// Its parameters.
+    /// The action's parameters.
     pub parameters: Vec<(String, String)>,
-    /// One that each run of a call draws anew.
+    /// A random parameter that changes each time the request is planned.
     pub drawn: Drawn,
 }
 
-/// A parameter that was drawn: it tells no two actions apart, so that what was asked once isn't asked again.
+/// A randomly generated parameter. Equality ignores it, so that planning a request again does not
+/// repeat a completed action.
 #[derive(Clone, Debug, Default)]
 pub struct Drawn(pub Option<(&'static str, String)>);
 
@@ -71,7 +74,7 @@ impl PartialEq for Drawn {
 impl Eq for Drawn {}
 
 impl AwsAction {
-    /// One of IAM.
+    /// Creates an IAM action.
     pub const fn iam(name: &'static str) -> Self {
         Self {
             service: AwsService::Iam,
@@ -81,7 +84,7 @@ impl AwsAction {
         }
     }
 
-    /// One of STS.
+    /// Creates an STS action.
     pub const fn sts(name: &'static str) -> Self {
         Self {
             service: AwsService::Sts,
@@ -91,13 +94,13 @@ impl AwsAction {
         }
     }
 
-    /// With a parameter that was drawn.
+    /// Sets the randomly generated parameter.
     pub fn with_drawn(mut self, name: &'static str, value: String) -> Self {
         self.drawn = Drawn(Some((name, value)));
         self
     }
 
-    /// With a parameter; an empty one says nothing.
+    /// Adds a parameter, unless its value is empty.
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
         let value = value.into();
         if !value.is_empty() {
@@ -106,7 +109,7 @@ impl AwsAction {
         self
     }
 
-    /// With a list, whose items have a name of their own: `PolicyArns.member.1.arn`.
+    /// Adds a list of named items, such as `PolicyArns.member.1.arn`.
     pub fn with_all(mut self, list: &str, item: &str, values: &[String]) -> Self {
         for (index, value) in values.iter().enumerate() {
             let name = format!("{list}.member.{}.{item}", index + 1);
@@ -115,7 +118,7 @@ impl AwsAction {
         self
     }
 
-    /// With tags.
+    /// Adds tags.
     pub fn with_tags<'t>(self, tags: impl Iterator<Item = (&'t String, &'t String)>) -> Self {
         let (names, values): (Vec<_>, Vec<_>) = tags
             .map(|(name, value)| (name.clone(), value.clone()))
@@ -124,52 +127,53 @@ impl AwsAction {
     }
 }
 
-/// A request of the path `/` by which somebody shows who they are: they have signed it, and STS says whose signature it is.
+/// A request to the path `/` that a client signed to prove its identity. STS reports who signed it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SignedRequest {
-    /// The headers, the host that was signed among them.
+    /// The headers, including the signed `Host`.
     pub headers: Vec<(String, Secret<String>)>,
-    /// The body.
+    /// The request body.
     pub body: String,
 }
 
-/// What came of a call. It has no `Debug`: it may hold secrets.
+/// The result of an AWS call. Does not implement `Debug` because it may hold secrets.
 #[derive(Clone)]
 pub enum AwsAnswer {
-    /// It is done.
+    /// The call succeeded.
     Done(AwsValues),
-    /// AWS has refused it.
+    /// AWS rejected the call.
     Refused {
-        /// AWS's name for the reason.
+        /// The AWS error code.
         code: String,
-        /// The reason.
+        /// The AWS error message.
         message: String,
     },
-    /// There was no answer, for this reason: it may be done all the same.
+    /// No response arrived, for the given reason. The call may still have taken effect.
     Unreachable(String),
 }
 
-/// What makes a credential: actions in their order, each of which is needed.
+/// The actions that create a credential. All must succeed, in order.
 pub struct AwsMaking {
-    /// Who calls, and where.
+    /// The credentials and endpoints to use.
     pub account: AwsAccount,
-    /// The actions. The answer to the last one holds the credential.
+    /// The actions. The response to the last one contains the credential.
     pub actions: Vec<AwsAction>,
-    /// Tells the credential as the text of a JSON object.
+    /// Formats the credential as a JSON object.
     pub shown: fn(&AwsValues) -> Option<String>,
 }
 
-/// A user that is to be ended, with all that it has.
+/// An IAM user to delete, together with everything attached to it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct EndedAwsUser {
-    /// Who calls, and where.
+    /// The credentials and endpoints to use.
     pub account: AwsAccount,
-    /// Its name.
+    /// The user's name.
     pub name: String,
-    /// Id of the account that it was made in. That another account doesn't know it means nothing.
+    /// ID of the account in which the user was created. "Not found" from another account proves
+    /// nothing.
     pub made_in: String,
-    /// Whether it is gone if AWS doesn't know it. One that was made a moment ago may only not be known everywhere yet, and
-    /// a request that makes it may still be on its way.
+    /// Whether "not found" means that the user is deleted. A new user may not have propagated yet,
+    /// and the request that creates it may still be in flight.
     pub missing_is_gone: bool,
 }
 

@@ -1,5 +1,6 @@
-//! What a backend is: a name and a table of endpoints. From the table come routing, what policies are
-//! asked, typed fields and their errors, what an audit may show, help and documentation, and what it is over gRPC and HTTP.
+//! The backend interface: a name and a table of endpoints. Routing, policy checks, field
+//! validation, audit visibility, help, reference docs and the gRPC and HTTP APIs are all derived
+//! from the table.
 
 pub use tenure_core::mount::Kind;
 use tenure_core::{
@@ -14,52 +15,55 @@ use crate::{
     unsupported::Unsupported,
 };
 
-/// Does what is asked for at a path.
+/// Handles a request to an endpoint.
 pub type Run = fn(&mut Request<'_>) -> Result<Reply, Refusal>;
-/// Says whether there is something at a path.
+/// Returns whether the resource at the request's path exists.
 pub type Exists = fn(&Scope<'_>) -> Result<bool, Refusal>;
-/// Judges a login by what it left ([`Login::renewal`]).
+/// Revalidates a login from its stored [`Login::renewal`] data.
 pub type Renew = fn(&mut Request<'_>, &[u8]) -> Result<Login, Refusal>;
 
 /// A secrets engine or an auth method.
 pub struct Backend {
-    /// The type that a mount names: `kv`.
+    /// The mount type, such as `kv`.
     pub name: &'static str,
-    /// What it is for.
+    /// Whether this is a secrets engine or an auth method.
     pub kind: Kind,
-    /// The mount's option `version` that selects it, for a backend that has several.
+    /// The value of the mount option `version` that selects this backend, if its type has several
+    /// versions.
     pub version: Option<u32>,
-    /// Whether it is always mounted, and nowhere else.
+    /// Whether the backend is always mounted at a fixed path and cannot be mounted elsewhere.
     pub built_in: bool,
-    /// What it does, in a sentence or two.
+    /// A description in one or two sentences.
     pub help: &'static str,
-    /// All that it does. The most specific path decides, whatever it offers.
+    /// The endpoints. The most specific pattern wins, even if it does not support the operation.
     pub endpoints: &'static [Endpoint],
-    /// What a path that it doesn't have is answered with.
+    /// The error for a path that matches no endpoint.
     pub no_such_path: Refusal,
-    /// What becomes of those who log in. Auth methods alone have it.
+    /// Login behaviour. Set only for auth methods.
     pub logins: Option<Logins>,
-    /// What the active node does at each mount about once a minute, without a caller; in pages, as a list has them.
+    /// A task that the active node runs on each mount about once a minute, without a caller. It is
+    /// paginated like a list.
     pub periodic: Option<Run>,
 }
 
-/// How an auth method knows those who log in.
+/// The login behaviour of an auth method.
 pub struct Logins {
-    /// Whether their names are the same in any case. Everybody then has one spelling, in lower case.
+    /// Whether user names are case-insensitive. If so, they are normalized to lower case.
     pub case_insensitive: bool,
-    /// Judges a login again when its token is renewed: the user may be gone, or have other policies.
+    /// Revalidates a login when its token is renewed. The user may have been deleted or given other
+    /// policies.
     pub renew: Renew,
-    /// How everybody is refused who gets no token, whatever was wrong.
+    /// The error for invalid credentials, regardless of the cause.
     pub refusal: Refusal,
 }
 
 impl Logins {
-    /// How those are known who log in at this mount; `None`: nobody can.
+    /// Returns the mount's login behaviour, or `None` if it does not support logins.
     pub fn of(mount: &MountRecord) -> Option<&'static Self> {
         Backend::of(mount)?.logins.as_ref()
     }
 
-    /// The one spelling of a name.
+    /// Returns the canonical form of a user name.
     pub fn spell(&self, name: &str) -> String {
         match self.case_insensitive {
             true => name.to_lowercase(),
@@ -68,34 +72,35 @@ impl Logins {
     }
 }
 
-/// One operation on one pattern of paths below the mount.
+/// One operation on one path pattern, relative to the mount.
 pub struct Endpoint {
-    /// The pattern, `creds/{role}`: `{x}` is one segment, `{x...}` is one or more, at its end; where it is
-    /// listed, none is as good.
+    /// The pattern, such as `creds/{role}`. `{x}` matches one segment. A final `{x...}` matches one
+    /// or more, or zero or more in a list request.
     pub path: &'static str,
-    /// What is done.
+    /// The operation.
     pub verb: Verb,
-    /// Who may ask for it, beside what policies say.
+    /// The authentication that the endpoint requires.
     pub caller: Caller,
     /// The fields that it implements. Unknown fields are ignored with a warning that names them.
     pub fields: &'static [Field],
     /// The fields that Vault or OpenBao accept here and that it does not implement.
     pub unsupported: &'static [Unsupported],
-    /// Whether there is something at the path already: it tells an update from a creation, which
-    /// policies may grant apart. `None`: writing here acts, which is an update.
+    /// Checks whether the resource exists, to distinguish the `update` capability from `create`. If
+    /// `None`, a write is an action and requires `update`.
     pub exists: Option<Exists>,
-    /// Whether it is answered by any node, though it is written to: it computes, and seldom changes anything.
-    /// When it does, the active node is asked after all.
+    /// Whether a standby can serve this write, because it computes a result and rarely changes
+    /// state. If it does change state, it is forwarded to the active node.
     pub anywhere: bool,
-    /// Does it. It is pure but for randomness, and may run again on a newer state: what it decides goes
-    /// into the request's transaction and the reply.
+    /// The handler. It is pure except for randomness, and may run again on a newer state. Its only
+    /// outputs are the request's transaction and the reply.
     pub run: Run,
     /// One line of help.
     pub help: &'static str,
 }
 
 impl Endpoint {
-    /// An endpoint for tokens whose policies allow it, without fields; the others are set by `..`.
+    /// Creates an endpoint that requires a token and has no fields. Override the defaults with
+    /// struct update syntax.
     pub const fn new(verb: Verb, path: &'static str, run: Run, help: &'static str) -> Self {
         Self {
             path,
@@ -111,30 +116,30 @@ impl Endpoint {
     }
 }
 
-/// What is done to a path.
+/// An operation on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
-    /// Reads what is there.
+    /// Reads a resource.
     Read,
-    /// Creates or replaces it, or makes something happen.
+    /// Creates or replaces a resource, or performs an action.
     Write,
-    /// Merges into what is there.
+    /// Merges data into a resource.
     Patch,
-    /// Lists the names below it.
+    /// Lists the names directly under a path.
     List,
-    /// Lists all paths below it, whatever folders they are in.
+    /// Lists all paths under a path, recursively.
     Scan,
-    /// Deletes it.
+    /// Deletes a resource.
     Delete,
 }
 
 impl Verb {
-    /// Whether it lists names or paths.
+    /// Returns whether this is a list or a scan.
     pub fn is_list(self) -> bool {
         matches!(self, Self::List | Self::Scan)
     }
 
-    /// What policies call it; `exists` tells apart what is written.
+    /// Returns the policy operation. For a write, `exists` selects update rather than create.
     pub fn operation(self, exists: bool) -> Operation {
         match self {
             Self::Read => Operation::Read,
@@ -148,42 +153,42 @@ impl Verb {
     }
 }
 
-/// Who may ask.
+/// The authentication that an endpoint requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// Whose token's policies allow it.
+    /// A token whose policies allow the operation.
     Token,
-    /// The same, with `sudo` on the path.
+    /// A token that also has `sudo` on the path.
     Sudo,
-    /// Everybody, without a token: logins, and nothing else without a reason.
+    /// No token. Intended for logins; any other use needs a good reason.
     Anybody,
 }
 
-/// What an endpoint answers. It has no `Debug`: it may hold secrets.
+/// An endpoint's response. Does not implement `Debug` because it may hold secrets.
 #[derive(Default)]
 pub struct Reply {
-    /// The JSON text of one object; empty: there is nothing to say.
+    /// A JSON object, or empty if the response has no data.
     pub data: Zeroizing<Vec<u8>>,
-    /// What was asked for is deleted: `data` holds what is still known.
+    /// Whether the requested resource is deleted. If so, `data` holds its remaining metadata.
     pub deleted: bool,
-    /// When to read again.
+    /// A hint for when to read the secret again.
     pub lease_duration: Option<Ttl>,
-    /// Names of a listing.
+    /// The names in a list response.
     pub keys: Vec<String>,
-    /// Where its next page begins; empty after the last.
+    /// The token of the next page. Empty on the last page.
     pub next_page: String,
-    /// What the caller should know.
+    /// Warnings for the caller.
     pub warnings: Vec<String>,
-    /// The lease that what is answered is on.
+    /// The lease on the returned secret.
     pub lease: Option<LeaseInfo>,
-    /// The status over HTTP of a write that was refused in part, which `data` tells of.
+    /// The HTTP status of a partially failed write. `data` describes the failures.
     pub partial_status: Option<u16>,
-    /// Who has proven to be somebody: a token is made for it, in the same transaction.
+    /// The authenticated user, for whom a token is created in the same transaction.
     pub login: Option<Login>,
 }
 
 impl Reply {
-    /// An answer with this JSON text.
+    /// Creates a reply with the given JSON data.
     pub fn json(text: String) -> Self {
         Self {
             data: Zeroizing::new(text.into_bytes()),
@@ -192,12 +197,12 @@ impl Reply {
     }
 }
 
-/// Somebody who has proven who it is.
+/// A successful login.
 pub struct Login {
-    /// Its name at this auth method: its entity is found by it.
+    /// The user's name in this auth method, which identifies the entity.
     pub alias: String,
-    /// What its token is to be.
+    /// The settings of the token to create.
     pub terms: TokenParams,
-    /// What `renew` is to know, as the backend encodes it. It is kept with the token.
+    /// Backend-specific data for `renew`, stored with the token.
     pub renewal: Vec<u8>,
 }

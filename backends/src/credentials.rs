@@ -1,5 +1,5 @@
-//! Credentials that backends have made in other systems, after the call that made them: how each is renewed and ended,
-//! its backend knows. It is asked by the id of its mount, wherever that is mounted now.
+//! Renews and revokes credentials in external systems by dispatching to the backend that issued
+//! them. The mount is looked up by ID, so it may have moved since.
 
 use tenure_core::{
     refusal::Refusal,
@@ -18,23 +18,23 @@ use crate::{
     secrets::{aws, database},
 };
 
-/// A credential that is to be ended, and where.
+/// Describes how to revoke an external credential.
 pub enum EndedCredential {
-    /// A user of a PostgreSQL server.
+    /// A PostgreSQL user.
     Postgres(PostgresServer, EndedUser),
-    /// A user of AWS.
+    /// An IAM user.
     Aws(EndedAwsUser),
 }
 
-/// How a backend renews and ends what it has made.
+/// A backend's functions for renewing and revoking its credentials.
 struct Maker {
     backend: &'static Backend,
-    /// What the other system has to do for another end; `None`: nothing.
+    /// Returns the external call that updates the expiry time, or `None` if none is needed.
     renew: fn(&Scope<'_>, &CredentialRecord, Ttl) -> Result<Option<Question>, Refusal>,
     end: fn(&Scope<'_>, &CredentialRecord) -> Result<EndedCredential, Refusal>,
 }
 
-/// Those that make credentials.
+/// The backends that issue external credentials.
 static MAKERS: &[Maker] = &[
     Maker {
         backend: &database::BACKEND,
@@ -49,16 +49,17 @@ static MAKERS: &[Maker] = &[
     },
     Maker {
         backend: &aws::BACKEND,
-        // Its users have no end of their own.
+        // IAM users have no expiry time.
         renew: |_, _, _| Ok(None),
         end: |scope, record| aws::end(scope, record).map(EndedCredential::Aws),
     },
 ];
 
-/// Has the other system give a credential another end, if its lease is to get one.
+/// Updates a credential's expiry time in the external system when its lease is renewed.
 ///
 /// # Errors
-/// The answer isn't known yet, as with [`Answers::ask`]; or the other system refuses, or can't be asked.
+/// Fails if the call is pending (see [`ExternalCalls::call`]), or if the external system rejects it
+/// or is unreachable.
 pub fn renew_credential(
     context: Context<'_>,
     record: &CredentialRecord,
@@ -79,18 +80,19 @@ pub fn renew_credential(
     }
 }
 
-/// Where a credential is to be ended, and how.
+/// Returns how to revoke a credential.
 ///
 /// # Errors
-/// Its mount or its connection is gone.
+/// Fails if its mount or connection no longer exists.
 pub fn end_of(context: Context<'_>, record: &CredentialRecord) -> Result<EndedCredential, Refusal> {
     with_maker(context, record, |maker, scope| (maker.end)(scope, record))
 }
 
-/// The connections on one page of a mount's records, and where the next page begins; `None`: nowhere.
+/// Returns the connections in one page of a mount's records, and the cursor for the next page, if
+/// any.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn connections(
     context: Context<'_>,
     mount: MountId,
@@ -105,7 +107,7 @@ fn with_maker<T>(
     record: &CredentialRecord,
     ask: impl FnOnce(&Maker, &Scope<'_>) -> Result<T, Refusal>,
 ) -> Result<T, Refusal> {
-    let gone = || Refusal::invalid("the mount that made the credential is gone");
+    let gone = || Refusal::invalid("the mount that issued the credential no longer exists");
     let asked = at_mount(context, record.mount, |scope| {
         let mut makers = MAKERS.iter();
         let maker = makers.find(|maker| maker.backend.name == scope.mount.backend);
@@ -114,7 +116,7 @@ fn with_maker<T>(
     asked?.ok_or_else(gone)?
 }
 
-/// Asks at the mount of this id; `None`: it is gone.
+/// Runs `f` in the scope of the mount with this ID. Returns `None` if the mount no longer exists.
 pub(crate) fn at_mount<T>(
     context: Context<'_>,
     id: MountId,
@@ -133,13 +135,13 @@ pub(crate) fn at_mount<T>(
     }))
 }
 
-/// Another system refuses what it was asked for.
+/// Returns the error for a request that an external system rejected.
 pub(crate) fn refused(problem: &str) -> Refusal {
     let refusal = Refusal::new(ErrorKind::FailedPrecondition, "SYSTEM_REFUSED", "");
-    refusal.saying(format!("the other system refuses: {problem}"))
+    refusal.saying(format!("the external system rejected the request: {problem}"))
 }
 
-/// Another system can't be reached.
+/// Returns the error for an unreachable external system.
 pub(crate) fn unreachable(problem: &str) -> Refusal {
-    UNREACHABLE.saying(format!("the other system can't be reached: {problem}"))
+    UNREACHABLE.saying(format!("the external system is unreachable: {problem}"))
 }

@@ -1,5 +1,5 @@
-//! Records that end at a time of their own. They have ended for everybody who reads them from then on; rows in the order
-//! of those times lead the active node to what it can clear away, so that nobody looks through all records for it.
+//! Records with an expiry time. Reads treat an expired record as absent. An index ordered by expiry
+//! time lets the active node delete expired records without scanning all records.
 
 use tenure_core::{
     barrier::NameHash,
@@ -16,26 +16,26 @@ use crate::{
     request::{Request, Scope},
 };
 
-/// What tells the rows of ends from the records that end.
+/// The bit in a record kind that marks a row of the expiry index.
 const ENDS: u8 = 128;
 
-/// A type of records that may end.
+/// A record type that can expire.
 pub trait Ending: Record {
-    /// When; `None`: it doesn't end by itself.
+    /// Returns the expiry time, or `None` if the record never expires.
     fn ends(&self) -> Option<UnixMillis>;
 
-    /// Whether it is there no more.
+    /// Returns whether the record has expired.
     fn has_ended(&self, now: UnixMillis) -> bool {
         self.ends().is_some_and(|end| end <= now)
     }
 }
 
-/// The first half of a key in the order of time.
+/// Encodes a time as the first half of an index key, so that keys sort by time.
 fn time(at: UnixMillis) -> [u8; NameHash::BYTES] {
     u128::from(at.get()).to_be_bytes()
 }
 
-/// The row that leads to the record with this key when it has ended.
+/// Returns the expiry index key for the record with the given key.
 fn row<R: Record>(of: BackendKey, ends: UnixMillis) -> Result<BackendKey, ReadError> {
     let malformed = ReadError::Malformed {
         table: BackendRows::NAME,
@@ -49,10 +49,10 @@ fn row<R: Record>(of: BackendKey, ends: UnixMillis) -> Result<BackendKey, ReadEr
 }
 
 impl Scope<'_> {
-    /// The record of this name, unless it has ended.
+    /// Returns the named record, unless it has expired.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn get_live<'n, R: Ending>(
         &self,
         name: impl Into<RecordName<'n>>,
@@ -63,10 +63,10 @@ impl Scope<'_> {
 }
 
 impl Request<'_> {
-    /// Writes a new record, whose end never changes.
+    /// Writes a new record and its index row. The expiry time must never change.
     ///
     /// # Errors
-    /// It can't be sealed.
+    /// Fails if the record cannot be encrypted.
     pub fn put_ending<'n, R: Ending>(
         &mut self,
         name: impl Into<RecordName<'n>>,
@@ -91,10 +91,10 @@ impl Request<'_> {
         Ok(())
     }
 
-    /// Deletes a record before its end.
+    /// Deletes a record and its index row before it expires.
     ///
     /// # Errors
-    /// None that can come about.
+    /// Never fails in practice.
     pub fn delete_ending<'n, R: Ending>(
         &mut self,
         name: impl Into<RecordName<'n>>,
@@ -109,23 +109,23 @@ impl Request<'_> {
         Ok(())
     }
 
-    /// The page of names of a group that is asked for, without those that have ended.
+    /// Returns the requested page of names in a group, omitting expired records.
     ///
     /// # Errors
-    /// There is none at all, or the page's token is of another list.
+    /// Fails if the group is empty or the page token is invalid.
     pub fn list_live<R: Ending>(&self, group: &str) -> Result<Reply, Refusal> {
         self.list_those::<R>(Some(group), |row| {
             Ok(!decode::<R>(row)?.has_ended(self.context.now))
         })
     }
 
-    /// Clears away a page of what has ended, for [`Backend::periodic`](crate::Backend::periodic).
+    /// Deletes one page of expired records, for [`Backend::periodic`](crate::Backend::periodic).
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn clear_ended<R: Ending>(&mut self) -> Result<Reply, Refusal> {
         let (view, now) = (self.context.view, self.context.now);
-        // An operator looks at what was restored first.
+        // After a restore, expiration is held until an operator resumes it.
         if view.get::<ExpirationHolds>(&())?.is_some() {
             return Ok(Reply::default());
         }
@@ -138,7 +138,7 @@ impl Request<'_> {
         for row in &due {
             if let Some(of) = BackendRows::read_key(row.value.data.expose())
                 && let Some(found) = view.get::<BackendRows>(&of)?
-                // Another one may have its name by now.
+                // A newer record may have reused the name.
                 && decode::<R>(&found.value)?.has_ended(now)
             {
                 self.txn.delete::<BackendRows>(&of);
@@ -146,7 +146,7 @@ impl Request<'_> {
             self.txn.delete::<BackendRows>(&row.key);
         }
         Ok(Reply {
-            // What is cleared away is gone from the next page.
+            // The token only signals more work: deleted rows do not appear in the next page.
             next_page: match due.last() {
                 Some(last) => hex::encode(key_of::<BackendRows>(&last.key)),
                 None => String::new(),

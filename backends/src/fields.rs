@@ -1,4 +1,5 @@
-//! The fields of endpoints: declared once, read with the lenience of other servers of this kind about types.
+//! Endpoint field declarations and parsing. Values are coerced between types as leniently as in
+//! Vault.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -13,54 +14,54 @@ use crate::{
     refusals::too_large,
 };
 
-/// A field that an endpoint takes.
+/// A request field of an endpoint.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
-    /// Its name.
+    /// The field's name.
     pub name: &'static str,
-    /// What it holds.
+    /// The field's type.
     pub kind: FieldKind,
-    /// Whether it must be there.
+    /// Whether the field is required.
     pub required: bool,
-    /// Whether its value may stand in clear in logs and audits.
+    /// Whether the value may appear in plaintext in logs and audit records.
     pub public: bool,
     /// One line of help.
     pub help: &'static str,
 }
 
-/// What a field holds.
+/// The type of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldKind {
-    /// A text; numbers and truths are texts, too.
+    /// A string. Numbers and booleans are converted to strings.
     Text,
-    /// A whole number from 0 on, also as text.
+    /// A non-negative integer, which may be given as a string.
     Number,
-    /// Such numbers: a list, or one text with commas.
+    /// Non-negative integers: a list, or a comma-separated string.
     Numbers,
-    /// A boolean, also as text or number.
+    /// A boolean, which may be given as a string or number.
     Bool,
-    /// A duration: seconds, or text such as `1h30m`.
+    /// A duration: seconds, or a string such as `1h30m`.
     Duration,
-    /// Texts: a list, or one text with commas.
+    /// Strings: a list, or a comma-separated string.
     Texts,
-    /// Texts that may hold commas, such as statements: a list, or one text.
+    /// Strings that may contain commas, such as SQL statements: a list, or a single string.
     Statements,
-    /// One of these texts; an empty one is as good as none.
+    /// One of the given strings. An empty string is treated as unset.
     Choice(&'static [&'static str]),
-    /// IP addresses and networks: a list, or one text with commas.
+    /// IP addresses and CIDR blocks: a list, or a comma-separated string.
     Networks,
-    /// Named texts: an object, or a list of `name=value`.
+    /// A map of strings: an object, or a list of `name=value` pairs.
     Map,
-    /// A JSON object, kept as it is written.
+    /// A JSON object, preserved verbatim.
     Object,
-    /// A list of such objects.
+    /// A list of JSON objects, preserved verbatim.
     Objects,
-    /// All fields that aren't declared, kept as they are written.
+    /// All undeclared fields, preserved verbatim.
     Others,
 }
 
 impl Field {
-    /// An optional field that is no secret.
+    /// Creates an optional, non-secret field.
     pub const fn new(name: &'static str, kind: FieldKind, help: &'static str) -> Self {
         Self {
             name,
@@ -71,12 +72,12 @@ impl Field {
         }
     }
 
-    /// Fields of any name, with which the endpoint does as it likes.
+    /// Creates a wildcard that accepts fields of any name.
     pub const fn others(help: &'static str) -> Self {
         Self::new("*", FieldKind::Others, help)
     }
 
-    /// It must be there.
+    /// Marks the field as required.
     pub const fn required(self) -> Self {
         Self {
             required: true,
@@ -84,7 +85,7 @@ impl Field {
         }
     }
 
-    /// Its value is a secret.
+    /// Marks the field's value as secret.
     pub const fn secret(self) -> Self {
         Self {
             public: false,
@@ -92,7 +93,7 @@ impl Field {
         }
     }
 
-    /// How policies read it, so that no other spelling of a value is another value.
+    /// Returns how policies normalize the value, so that all spellings of a value compare equal.
     pub fn reading(&self) -> Reading {
         match self.kind {
             FieldKind::Text
@@ -119,7 +120,7 @@ impl Field {
         Refusal::argument(self.name, problem)
     }
 
-    /// Refuses a value of another kind.
+    /// Rejects a value of the wrong type.
     fn check(&self, value: &str) -> Result<(), Refusal> {
         match self.kind {
             FieldKind::Text | FieldKind::Choice(_) => self.text(value).map(drop),
@@ -127,7 +128,7 @@ impl Field {
             FieldKind::Number => self.number(value).map(drop),
             FieldKind::Numbers => self.numbers(value).map(drop),
             FieldKind::Bool => self.boolean(value).map(drop),
-            // Some endpoints have a meaning for a time below zero.
+            // Some endpoints accept negative durations.
             FieldKind::Duration if is_negative(value) => Ok(()),
             FieldKind::Duration => self.duration(value).map(drop),
             FieldKind::Texts => self.texts(value).map(drop),
@@ -140,10 +141,10 @@ impl Field {
     }
 
     pub(crate) fn text(&self, value: &str) -> Result<String, Refusal> {
-        let text = json::scalar(value).ok_or_else(|| self.wrong("not a text"))?;
+        let text = json::scalar(value).ok_or_else(|| self.wrong("must be a string"))?;
         match self.kind {
             FieldKind::Choice(texts) if !text.is_empty() && !texts.contains(&&*text) => {
-                Err(self.wrong(format!("one of {}", texts.join(", "))))
+                Err(self.wrong(format!("must be one of {}", texts.join(", "))))
             }
             _ => Ok(text.into_owned()),
         }
@@ -155,8 +156,8 @@ impl Field {
         networks.map_err(|error| self.wrong(error))
     }
 
-    /// Nothing, where something could stand, is 0: whoever compares a version with what isn't there must not
-    /// be taken for one who doesn't compare.
+    /// Parses an integer. `null` and `""` are 0 rather than unset, so that an empty `cas` value
+    /// still requests a check-and-set.
     pub(crate) fn number(&self, value: &str) -> Result<u64, Refusal> {
         match is_nothing(value) {
             true => Ok(0),
@@ -166,7 +167,7 @@ impl Field {
 
     fn whole(&self, text: &str) -> Result<u64, Refusal> {
         let number = text.parse();
-        number.map_err(|_| self.wrong("not a whole number from 0 on"))
+        number.map_err(|_| self.wrong("must be a non-negative integer"))
     }
 
     pub(crate) fn numbers(&self, value: &str) -> Result<Vec<u64>, Refusal> {
@@ -175,24 +176,24 @@ impl Field {
             let number = |item: Option<Cow<'_, str>>| self.whole(item.unwrap_or_default().trim());
             return items.map(number).collect();
         }
-        let text = json::scalar(value).ok_or_else(|| self.wrong("not a list of numbers"))?;
+        let text = json::scalar(value).ok_or_else(|| self.wrong("must be a list of integers"))?;
         text.split(',').map(|item| self.whole(item)).collect()
     }
 
-    /// Nothing is a no.
+    /// Parses a boolean. `null` and `""` are false.
     pub(crate) fn boolean(&self, value: &str) -> Result<bool, Refusal> {
         if is_nothing(value) {
             return Ok(false);
         }
         let boolean = json::scalar(value).and_then(|text| json::boolean(&text));
-        boolean.ok_or_else(|| self.wrong("neither true nor false"))
+        boolean.ok_or_else(|| self.wrong("must be true or false"))
     }
 
-    /// An empty text is no time at all.
+    /// Parses a duration. An empty string is zero.
     pub(crate) fn duration(&self, value: &str) -> Result<Ttl, Refusal> {
         let text = json::scalar(value).filter(|text| text != "true" && text != "false");
         match text.as_deref() {
-            None => Err(self.wrong("not a duration")),
+            None => Err(self.wrong("must be a duration")),
             Some("") => Ok(Ttl::ZERO),
             Some(text) => text.parse().map_err(|error: TtlError| self.wrong(error)),
         }
@@ -207,7 +208,7 @@ impl Field {
             }
             None => json::scalar(value).map(|text| text.split(',').map(trimmed).collect()),
         };
-        let mut texts = texts.ok_or_else(|| self.wrong("not a list of texts"))?;
+        let mut texts = texts.ok_or_else(|| self.wrong("must be a list of strings"))?;
         texts.retain(|text| !text.is_empty());
         Ok(texts)
     }
@@ -221,13 +222,13 @@ impl Field {
                 .collect(),
             None => owned(json::scalar(value)).map(|text| vec![text]),
         };
-        let mut texts = texts.ok_or_else(|| self.wrong("not a list of texts"))?;
+        let mut texts = texts.ok_or_else(|| self.wrong("must be a list of strings"))?;
         texts.retain(|text| !text.trim().is_empty());
         Ok(texts)
     }
 
-    /// Named values; `None` stands for `null`, with which a patch takes an entry away. Truths are 1 and 0,
-    /// as Vault has them here.
+    /// Parses a map. `None` represents `null`, which removes the entry in a patch. Booleans become
+    /// 1 and 0, as in Vault.
     pub(crate) fn entries(&self, value: &str) -> Result<BTreeMap<String, Option<String>>, Refusal> {
         let Some(entries) = json::inner_object(value) else {
             return self.pairs(value);
@@ -237,16 +238,16 @@ impl Field {
                 "null" => return Ok((name, None)),
                 "true" => "1".into(),
                 "false" => "0".into(),
-                value => json::scalar(value).ok_or_else(|| self.wrong("values are texts"))?,
+                value => json::scalar(value).ok_or_else(|| self.wrong("values must be strings"))?,
             };
             Ok((name, Some(text.into_owned())))
         });
         entries.collect()
     }
 
-    /// Named values as command lines write them: `name=value`, or a list of that.
+    /// Parses a map in command-line form: `name=value`, or a list of such pairs.
     fn pairs(&self, value: &str) -> Result<BTreeMap<String, Option<String>>, Refusal> {
-        let wrong = || self.wrong("neither a JSON object nor a list of name=value");
+        let wrong = || self.wrong("must be a JSON object or a list of name=value pairs");
         let texts = self.statements(value).map_err(|_| wrong())?;
         let pairs = texts.iter().map(|text| {
             let (name, value) = text.split_once('=').ok_or_else(wrong)?;
@@ -259,36 +260,36 @@ impl Field {
         let is_object = value.starts_with('{');
         is_object
             .then_some(value)
-            .ok_or_else(|| self.wrong("not an object"))
+            .ok_or_else(|| self.wrong("must be an object"))
     }
 
     pub(crate) fn objects<'v>(&self, value: &'v str) -> Result<Vec<&'v str>, Refusal> {
         let items = json::items(value);
         let items = items.filter(|items| items.iter().all(|item| item.starts_with('{')));
-        items.ok_or_else(|| self.wrong("not a list of objects"))
+        items.ok_or_else(|| self.wrong("must be a list of objects"))
     }
 }
 
-/// What is given and asks for nothing.
+/// Returns whether a value is `null` or an empty string.
 fn is_nothing(value: &str) -> bool {
     value == "null" || value == "\"\""
 }
 
-/// Whether a value is a duration below zero.
+/// Returns whether a value is a negative duration.
 pub(crate) fn is_negative(value: &str) -> bool {
     let text = json::scalar(value).unwrap_or_default();
     let size = text.strip_prefix('-').map(str::parse::<Ttl>);
     matches!(size, Some(Ok(size)) if !size.is_zero())
 }
 
-/// What a request came with: a JSON object. It has no `Debug`: it may hold secrets.
+/// A request body, which is a JSON object. Does not implement `Debug` because it may hold secrets.
 pub(crate) struct Body<'a> {
     text: &'a str,
     fields: Object<'a>,
 }
 
 impl<'a> Body<'a> {
-    /// Reads the data of a call; no bytes at all are an object without fields.
+    /// Parses a request body. An empty body is an empty object.
     pub fn read(data: &'a [u8]) -> Result<Self, Refusal> {
         let wrong = |problem| Refusal::argument("data", problem);
         if data.len() > SECRET_DATA_BYTES_MAX {
@@ -296,39 +297,40 @@ impl<'a> Body<'a> {
         }
         let text = match data {
             [] => "{}",
-            data => std::str::from_utf8(data).map_err(|_| wrong("not UTF-8"))?,
+            data => std::str::from_utf8(data).map_err(|_| wrong("must be valid UTF-8"))?,
         };
-        // What policies couldn't compare is never acted on: it would be hidden from their rules.
+        // Reject any body that policies cannot parse, because it would bypass their parameter
+        // constraints.
         let read = json::object(text, DATA_BOUNDS, |reader| reader.value().map(drop));
         match read {
             Ok(Some(fields)) => Ok(Self {
                 text: text.trim(),
                 fields,
             }),
-            Ok(None) => Err(wrong("not a JSON object")),
-            Err(JsonError::Broken) => Err(wrong("not JSON text")),
-            Err(JsonError::Unreadable) => Err(wrong("a number or a string that can't be read")),
+            Ok(None) => Err(wrong("must be a JSON object")),
+            Err(JsonError::Broken) => Err(wrong("must be valid JSON")),
+            Err(JsonError::Unreadable) => Err(wrong("contains an invalid number or string")),
             Err(JsonError::Beyond("levels", _)) => Err(wrong("nested too deeply")),
             Err(JsonError::Beyond(..)) => Err(wrong("too many values")),
         }
     }
 
-    /// All of it, as it was written.
+    /// Returns the original JSON text.
     pub fn text(&self) -> &'a str {
         self.text
     }
 
-    /// Each field as it was written.
+    /// Returns the raw JSON of each field.
     pub fn fields(&self) -> &Object<'a> {
         &self.fields
     }
 
-    /// What was written as the value of a field.
+    /// Returns the raw JSON of one field.
     pub fn value(&self, field: &Field) -> Option<&'a str> {
         self.fields.get(field.name).copied()
     }
 
-    /// These fields alone.
+    /// Returns a copy with only the given fields.
     pub fn only(&self, fields: &[Field]) -> Self {
         let is_wanted = |name: &str| fields.iter().any(|field| field.name == name);
         let mut kept = self.fields.clone();
@@ -339,7 +341,7 @@ impl<'a> Body<'a> {
         }
     }
 
-    /// Refuses a value that isn't of its field's kind, and the lack of one that must be there.
+    /// Rejects values of the wrong type and missing required fields.
     pub fn check(&self, declared: &[Field]) -> Result<(), Refusal> {
         for field in declared {
             match self.value(field).filter(|value| *value != "null") {
@@ -349,7 +351,7 @@ impl<'a> Body<'a> {
                     return Err(field.wrong("this field is required"));
                 }
                 None if self.fields.is_empty() => {
-                    return Err(Refusal::argument("data", "a secret has at least one field"));
+                    return Err(Refusal::argument("data", "a secret must have at least one field"));
                 }
                 None => {}
             }
@@ -358,8 +360,9 @@ impl<'a> Body<'a> {
     }
 }
 
-/// What policies see of the data of a call whose endpoint takes these fields: what was sent, and what it
-/// means there. What can't be read shows nothing; it is never acted on, and told to who may make the call.
+/// Returns the parameters that policies check, both as sent and as the endpoint interprets them. A
+/// malformed body yields no parameters. It is never acted on, and only an authorized caller sees
+/// the parse error.
 pub(crate) fn parameters<'a>(data: &'a [u8], declared: &[Field]) -> Parameters<'a> {
     let is_small = data.len() <= SECRET_DATA_BYTES_MAX;
     let text = std::str::from_utf8(data).ok().filter(|_| is_small);
@@ -383,7 +386,7 @@ pub(crate) fn parameters<'a>(data: &'a [u8], declared: &[Field]) -> Parameters<'
     }
 }
 
-/// One text with commas is the list that it stands for.
+/// Expands a comma-separated string into a list, for list fields.
 fn meant<'v>(field: &Field, value: Value<'v>) -> Value<'v> {
     match &value {
         Value::Text(text) if field.is_list() && text.contains(',') => {
@@ -400,7 +403,7 @@ mod tests {
 
     use super::*;
 
-    /// What a value is read as, or why it isn't.
+    /// Returns the parsed value or the error, as a string.
     fn read<T: Debug>(kind: FieldKind, read: impl Fn(&Field) -> Result<T, Refusal>) -> String {
         match read(&Field::new("f", kind, "")) {
             Ok(value) => format!("{value:?}"),
@@ -414,31 +417,31 @@ mod tests {
             (FieldKind::Text, r#""a\u0062""#, r#""ab""#),
             (FieldKind::Text, "1.50", r#""1.50""#),
             (FieldKind::Text, "true", r#""true""#),
-            (FieldKind::Text, "[]", "f: not a text"),
+            (FieldKind::Text, "[]", "f: must be a string"),
             (FieldKind::Number, r#"" 7 ""#, "7"),
             (FieldKind::Number, "null", "0"),
             (FieldKind::Number, r#""""#, "0"),
-            (FieldKind::Number, "-1", "f: not a whole number from 0 on"),
+            (FieldKind::Number, "-1", "f: must be a non-negative integer"),
             (FieldKind::Numbers, r#"[1,"2"]"#, "[1, 2]"),
             (FieldKind::Numbers, r#""1,2""#, "[1, 2]"),
             (FieldKind::Numbers, "3", "[3]"),
             (
                 FieldKind::Numbers,
                 "[null]",
-                "f: not a whole number from 0 on",
+                "f: must be a non-negative integer",
             ),
             (FieldKind::Bool, r#""T""#, "true"),
             (FieldKind::Bool, "0", "false"),
-            (FieldKind::Bool, r#""yes""#, "f: neither true nor false"),
+            (FieldKind::Bool, r#""yes""#, "f: must be true or false"),
             (FieldKind::Texts, r#"" a, b ,,""#, r#"["a", "b"]"#),
             (FieldKind::Texts, r#"["a,b", 1]"#, r#"["a,b", "1"]"#),
-            (FieldKind::Texts, "{}", "f: not a list of texts"),
+            (FieldKind::Texts, "{}", "f: must be a list of strings"),
             (FieldKind::Statements, r#""a, b""#, r#"["a, b"]"#),
             (FieldKind::Statements, r#"["a, b", ""]"#, r#"["a, b"]"#),
-            (FieldKind::Statements, "[{}]", "f: not a list of texts"),
+            (FieldKind::Statements, "[{}]", "f: must be a list of strings"),
             (FieldKind::Choice(&["a", "b"]), r#""b""#, r#""b""#),
             (FieldKind::Choice(&["a", "b"]), r#""""#, r#""""#),
-            (FieldKind::Choice(&["a", "b"]), r#""c""#, "f: one of a, b"),
+            (FieldKind::Choice(&["a", "b"]), r#""c""#, "f: must be one of a, b"),
             (
                 FieldKind::Networks,
                 r#""10.1.2.3/8, ::1""#,
@@ -449,15 +452,15 @@ mod tests {
                 r#"{"a":true,"b":null,"c":1}"#,
                 r#"{"a": Some("1"), "b": None, "c": Some("1")}"#,
             ),
-            (FieldKind::Map, r#"{"a":[]}"#, "f: values are texts"),
+            (FieldKind::Map, r#"{"a":[]}"#, "f: values must be strings"),
             (FieldKind::Object, r#"{"a": 1}"#, r#""{\"a\": 1}""#),
-            (FieldKind::Object, "1", "f: not an object"),
+            (FieldKind::Object, "1", "f: must be an object"),
             (
                 FieldKind::Objects,
                 r#"[{"a": 1}, {}]"#,
                 r#"["{\"a\": 1}", "{}"]"#,
             ),
-            (FieldKind::Objects, "[{}, 1]", "f: not a list of objects"),
+            (FieldKind::Objects, "[{}, 1]", "f: must be a list of objects"),
         ] {
             let shown = match kind {
                 FieldKind::Text | FieldKind::Choice(_) => read(kind, |field| field.text(value)),
@@ -492,7 +495,7 @@ mod tests {
             ("90", "90", false),
             (r#""1h30m""#, "5400", false),
             (r#""""#, "0", false),
-            ("true", "f: not a duration", false),
+            ("true", "f: must be a duration", false),
             ("-5", "f: ", true),
             (r#""-1s""#, "f: ", true),
             (r#""-0s""#, "f: ", false),

@@ -1,4 +1,5 @@
-//! What a call does in other systems once its transaction stands. The call is answered after it.
+//! Work in an external system that runs after a request's transaction commits. The response waits
+//! for it.
 
 use tenure_core::{
     barrier::NameChain,
@@ -13,42 +14,44 @@ use crate::{
     postgres::{PostgresCall, PostgresServer},
 };
 
-/// What follows a transaction. It has no `Debug`: it may hold secrets.
+/// Work that follows a commit. Does not implement `Debug` because it may hold secrets.
 pub enum FollowUp {
-    /// A credential is made there.
+    /// Creates a credential.
     Issue(Box<Issue>),
-    /// Credentials whose leases the transaction has ended are waited for.
+    /// Waits for the revocation of the credentials whose leases the transaction revoked.
     End(End),
-    /// A password is changed there.
+    /// Rotates a password.
     Rotate(Box<Rotation>),
-    /// The sessions of a connection are ended; whoever needs one opens it anew.
+    /// Closes a connection's sessions. They are reopened on demand.
     Reset(ConnectionKey),
-    /// The backend has something to do at this mount by itself, which would else be done within a minute.
+    /// Runs the mount's periodic task now instead of within the next minute.
     Periodic(MountId),
 }
 
-/// A credential that is to be made.
+/// A credential to create.
 pub struct Issue {
     /// The key of its lease.
     pub lease: NameChain,
-    /// When that was granted.
+    /// When the lease was created.
     pub began: UnixMillis,
-    /// What makes it.
+    /// The external call that creates the credential.
     pub making: Making,
-    /// By what the answer is found again that its caller gets, if the call has a request id.
+    /// Identifies the idempotency record for the response, if the request has a request ID.
     pub request: Option<PendingRequest>,
 }
 
-/// What makes a credential. It has no `Debug`: it holds secrets.
+/// The external call that creates a credential. Does not implement `Debug` because it holds
+/// secrets.
 pub enum Making {
     /// A call to a PostgreSQL server.
     Postgres(PostgresCall),
-    /// Actions of AWS.
+    /// A sequence of AWS actions.
     Aws(AwsMaking),
 }
 
 impl Making {
-    /// Whether the other system draws the secret: nobody knows it before the credential is there.
+    /// Returns whether the external system generates the secret, which is then unknown until the
+    /// credential exists.
     pub fn is_drawn_there(&self) -> bool {
         matches!(self, Self::Aws(_))
     }
@@ -66,62 +69,63 @@ impl From<AwsMaking> for Making {
     }
 }
 
-/// Credentials that are to be gone before the call is answered.
+/// Credentials that must be revoked before the response is sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct End {
-    /// Which.
+    /// Selects the credentials.
     pub of: EndOf,
-    /// Whether they are let go of when their system refuses to end them.
+    /// Whether to abandon credentials that the external system refuses to revoke.
     pub force: bool,
 }
 
-/// A password that is changed in another system. The old one and the next one are both kept until it is known which of
-/// them is in force. It has no `Debug`: it holds secrets.
+/// A password rotation in an external system. Both the old and the new password are stored until it
+/// is known which is in effect. Does not implement `Debug` because it holds secrets.
 pub struct Rotation {
-    /// Whose it is.
+    /// The connection or static role whose password is rotated.
     pub of: PasswordOf,
-    /// When the next one was written down.
+    /// When the new password was stored.
     pub began: UnixMillis,
-    /// The call that sets the next one. One that only logs in finds out what became of an attempt before.
+    /// The call that sets the new password. A call that only logs in determines the outcome of an
+    /// earlier attempt.
     pub call: PostgresCall,
-    /// How to log in with the old one and with the next one, if only that proves which is in force.
+    /// Logins with the old and the new password, if only a login can show which is in effect.
     pub proofs: Option<Proofs>,
-    /// By what the answer is found again that its caller gets, if the call has a request id.
+    /// Identifies the idempotency record for the response, if the request has a request ID.
     pub request: Option<PendingRequest>,
 }
 
-/// One server, as it is logged in to with each of two passwords.
+/// The settings for logging in to one server with the old and the new password.
 pub struct Proofs {
-    /// With the old one.
+    /// Uses the old password.
     pub old: PostgresServer,
-    /// With the next one.
+    /// Uses the new password.
     pub next: PostgresServer,
 }
 
-/// Whose password is changed.
+/// Identifies the connection or static role whose password is rotated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PasswordOf {
-    /// The mount.
+    /// The mount's ID.
     pub mount: MountId,
-    /// Whether it is that of a connection, and not of a static role.
+    /// True for a connection's root password, false for a static role's.
     pub is_root: bool,
-    /// Name of the connection or role.
+    /// The name of the connection or role.
     pub name: String,
 }
 
-/// What came of an attempt to change a password.
+/// The outcome of an attempt to rotate a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RotationOutcome {
-    /// The next one is in force.
+    /// The new password is in effect.
     Changed,
-    /// The old one is.
+    /// The old password is in effect.
     Unchanged,
-    /// The other system has set the next one, but nobody has logged in with it yet.
+    /// The external system set the new password, but no login has verified it yet.
     Unproven,
-    /// This attempt has changed nothing. One before it may have.
+    /// This attempt changed nothing, but an earlier one may have.
     Untouched,
-    /// Either may be in force, and no attempt is under way any more.
+    /// Either password may be in effect, and no attempt is in progress.
     Doubtful,
-    /// Either may be, and the attempt may still take effect.
+    /// Either password may be in effect, and the attempt may still be applied.
     Pending,
 }

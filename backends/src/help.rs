@@ -1,4 +1,4 @@
-//! Help about backends and their paths for people, as `path-help` shows it. All of it comes from the tables.
+//! Generates the `path-help` text from the endpoint tables.
 
 use std::fmt::Write;
 
@@ -7,11 +7,11 @@ use crate::{
     fields::{Field, FieldKind},
 };
 
-/// Most characters of a line.
+/// Maximum line length, in characters.
 const LINE_CHARS_MAX: usize = 80;
 
 impl Verb {
-    /// Its name.
+    /// Returns the verb's name in help text.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -25,7 +25,7 @@ impl Verb {
 }
 
 impl FieldKind {
-    /// Its name.
+    /// Returns the type's name in help text.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Text | Self::Choice(_) => "string",
@@ -44,13 +44,14 @@ impl FieldKind {
 }
 
 impl Backend {
-    /// What it does, and its paths.
+    /// Returns the backend's description and its paths.
     pub fn help_text(&self) -> String {
         let mut out = String::from("## DESCRIPTION\n\n");
         wrap(&mut out, "", self.help);
         out.push_str("\n## PATHS\n\n");
-        let about = "These paths lie below the mount. To see the parameters of one of them, ask for the help \
-                     of any path that fits it. What you may do there, the policies of your token say.";
+        let about = "These paths are relative to the mount. To see a path's parameters, request \
+             help for any path that matches it. Your token's policies determine which paths \
+             you can access.";
         wrap(&mut out, "", about);
         for path in self.paths() {
             let _ = write!(out, "\n    {path}\n");
@@ -62,7 +63,8 @@ impl Backend {
         out
     }
 
-    /// What can be done to a path below the mount, and with which parameters; `None`: it has no such path.
+    /// Returns the operations and parameters of a path relative to the mount, or `None` if no
+    /// endpoint matches.
     pub fn path_help_text(&self, path: &str) -> Option<String> {
         let below: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
         let (pattern, _) = self.pattern(&below)?;
@@ -92,7 +94,7 @@ impl Backend {
         Some(out)
     }
 
-    /// The patterns of its paths, each once, in the order of its table.
+    /// Returns the distinct path patterns, in table order.
     pub fn paths(&self) -> Vec<&'static str> {
         let mut paths: Vec<_> = self
             .endpoints
@@ -103,14 +105,14 @@ impl Backend {
         paths
     }
 
-    /// What it does at the paths of this pattern.
+    /// Returns the endpoints with this pattern.
     pub fn at(&self, pattern: &str) -> impl Iterator<Item = &'static Endpoint> {
         let endpoints = self.endpoints.iter();
         endpoints.filter(move |endpoint| endpoint.path == pattern)
     }
 }
 
-/// Adds a text in lines that aren't too long, each behind this margin.
+/// Appends `text`, word-wrapped, with `margin` before each line.
 fn wrap(out: &mut String, margin: &str, text: &str) {
     let mut length = 0;
     for word in text.split_whitespace() {
@@ -139,10 +141,10 @@ mod tests {
     fn a_backend_tells_its_paths() {
         let text = V2.help_text();
         assert!(
-            text.starts_with("## DESCRIPTION\n\nKeeps secrets"),
+            text.starts_with("## DESCRIPTION\n\nStores secrets"),
             "{text}"
         );
-        let path = "\n    delete/{path...}\n        write: Deletes versions.\n";
+        let path = "\n    delete/{path...}\n        write: Soft-delete versions.\n";
         assert!(text.contains(path), "{text}");
         assert!(text.lines().all(|line| line.len() <= 80), "{text}");
     }
@@ -151,9 +153,9 @@ mod tests {
     fn a_path_tells_what_it_takes() {
         let text = V2.path_help_text("data/a/b").unwrap();
         let begin =
-            "Request:        data/a/b\nMatching Route: data/{path...}\n\nread: Reads a version";
+            "Request:        data/a/b\nMatching Route: data/{path...}\n\nread: Read a version";
         assert!(text.starts_with(begin), "{text}");
-        let field = "\n    version (integer)\n\n        The version to read; 0: the latest.\n";
+        let field = "\n    version (integer)\n\n        Version to read, or 0 for the latest.\n";
         assert_eq!(text.matches(field).count(), 1, "{text}");
         assert!(V2.path_help_text("none/a").is_none());
         assert!(V2.path_help_text("").is_none());

@@ -1,4 +1,4 @@
-//! Where another system is that speaks HTTPS, as the configurations of backends name it.
+//! Validates the URL and CA certificates of an external HTTPS server in a backend's configuration.
 
 use tenure_core::refusal::Refusal;
 
@@ -6,17 +6,16 @@ use crate::fields::Field;
 
 const SCHEME: &str = "https://";
 
-/// The URL that everything begins with which is asked there, without a slash at its end. A host alone is as good
-/// as one.
+/// Returns the server's base URL, without a trailing slash. A bare host is accepted too.
 ///
 /// # Errors
-/// It is no such URL.
+/// Fails if `text` is neither a host nor an HTTPS URL without a query.
 pub fn url(field: &Field, text: &str) -> Result<String, Refusal> {
     let wrong = |problem| Err(Refusal::argument(field.name, problem));
     let rest = match text.split_once("://") {
         None => text,
         Some(("https", rest)) => rest,
-        Some(_) => return wrong("it doesn't begin with https://"),
+        Some(_) => return wrong("must start with https://"),
     };
     let rest = rest.trim_end_matches('/');
     let at = rest.split('/').next().unwrap_or_default();
@@ -32,18 +31,18 @@ pub fn url(field: &Field, text: &str) -> Result<String, Refusal> {
         .all(|c| c.is_ascii_graphic() && !"?#\\\"<>^`{|}".contains(c));
     match !host.is_empty() && host.chars().all(is_host) && has_port && has_path {
         true => Ok(format!("{SCHEME}{rest}")),
-        false => wrong("neither a host nor a URL without a query"),
+        false => wrong("must be a host or a URL without a query"),
     }
 }
 
-/// Certificates in PEM of who may have signed that of the server; none: whom the system trusts.
+/// Validates PEM-encoded CA certificates. An empty string selects the system trust store.
 ///
 /// # Errors
-/// There is something else, such as the name of a file.
+/// Fails if `text` contains no certificate, for example because it is a file name.
 pub fn authorities(field: &Field, text: String) -> Result<String, Refusal> {
     match text.is_empty() || text.contains("-----BEGIN CERTIFICATE-----") {
         true => Ok(text),
-        false => Err(Refusal::argument(field.name, "no certificate in PEM")),
+        false => Err(Refusal::argument(field.name, "must contain a PEM-encoded certificate")),
     }
 }
 

@@ -1,6 +1,6 @@
-//! Everything that can be mounted: secrets engines and auth methods, one folder each. What they are made
-//! of stands on one page, [`backend`]. They know `core` alone: no clock, no file, no socket, and they
-//! never commit; what state doesn't hold they [ask for](question).
+//! Secrets engines and auth methods, one directory each. [`backend`] defines their interface.
+//! Backends depend only on `core`: they access no clock, file or socket, and never commit. They
+//! obtain anything outside the state through an [external call](external_call).
 
 #![forbid(unsafe_code)]
 
@@ -56,7 +56,7 @@ pub use rotation::{
 };
 pub use route::{Planned, Target, judge_login};
 
-/// All backends. A new one is a folder and a line here.
+/// All backends. Register a new backend here.
 pub static ALL: &[&Backend] = &[
     &secrets::aws::BACKEND,
     &secrets::kv::V1,

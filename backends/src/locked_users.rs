@@ -1,5 +1,5 @@
-//! Users who are locked because too many logins under their names have failed: operators see who they are, and
-//! unlock them. Names that no user has are locked, too, and are never listed.
+//! Lists and unlocks users who are locked out after too many failed logins. Names of nonexistent
+//! users are locked too, but are never listed.
 
 use tenure_core::{
     policy::Operation,
@@ -17,26 +17,26 @@ use crate::{
     request::Page,
 };
 
-/// Handle locked users.
+/// An operation on locked users.
 pub enum ManageLockedUsers {
-    /// See who they are.
+    /// Lists locked users.
     List,
-    /// Unlock one.
+    /// Unlocks a user.
     Unlock {
-        /// The path by which policies grant it.
+        /// The path that policies authorize.
         path: Path,
         /// The accessor of the auth method.
         mount_accessor: String,
-        /// The name of the user there.
+        /// The user's name in that auth method.
         name: String,
     },
 }
 
 impl ManageLockedUsers {
-    /// To unlock this user.
+    /// Creates the action that unlocks a user.
     ///
     /// # Errors
-    /// No path leads there.
+    /// Fails if the accessor and name do not form a valid path.
     pub fn unlock(mount_accessor: &str, name: &str) -> Result<Self, Refusal> {
         let path = format!("sys/locked-users/{mount_accessor}/unlock/{name}");
         let path = Path::parse_logical(&path);
@@ -57,20 +57,21 @@ impl Action for ManageLockedUsers {
     }
 }
 
-/// A user who is locked.
+/// A locked user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockedUser {
     /// The accessor of the auth method.
     pub mount_accessor: String,
-    /// The name by which the method knows the user.
+    /// The user's name in that auth method.
     pub name: String,
 }
 
-/// A page of those who are locked now, at the auth method with this accessor or at all of them, and the token
-/// of the next page; it is empty after the last one. A page looks at a bounded number of locks, ended ones too.
+/// Returns a page of currently locked users, for one auth method or for all, and the next page's
+/// token, which is empty on the last page. Each page scans a bounded number of lock records,
+/// including expired ones.
 ///
 /// # Errors
-/// The state can't be read, or the page's token is of another list.
+/// Fails if the state cannot be read or the page token is invalid.
 pub fn locked_users(
     permit: &Permit<'_, ManageLockedUsers>,
     mount_accessor: Option<&str>,
@@ -122,10 +123,11 @@ pub fn locked_users(
     Ok((users, String::new()))
 }
 
-/// Unlocks the user whom the permit is for, and forgets the failures under the name. There need be neither.
+/// Unlocks the user named in the permit and resets the failure count. Succeeds even if the user is
+/// not locked.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn unlock_user(
     permit: &Permit<'_, ManageLockedUsers>,
     answers: &Answers,
@@ -188,7 +190,7 @@ mod tests {
         world.log_in(path, json!({"password": "pw"})).is_ok()
     }
 
-    /// All pages of this size.
+    /// Returns the locked users from all pages, using pages of size `limit`.
     fn locked(
         world: &mut TestCluster,
         accessor: Option<&str>,
@@ -235,7 +237,7 @@ mod tests {
         for path in ["one/login/Ann", "one/login/bob", "two/login/cid"] {
             fail(&mut world, &format!("auth/{path}"), LOGIN_FAILURES_MAX);
         }
-        // Nobody has this name: it is locked, and not told.
+        // A nonexistent user is locked but not listed.
         fail(&mut world, "auth/one/login/zed", LOGIN_FAILURES_MAX);
         let user = |accessor: &String, name: &str| (accessor.clone(), name.to_owned());
         let mut all = vec![user(&one, "ann"), user(&one, "bob"), user(&two, "cid")];
@@ -247,7 +249,7 @@ mod tests {
         assert_eq!(of_two, [user(&two, "cid")]);
         assert!(locked(&mut world, Some("other"), 1).is_empty());
 
-        // In any case, as at the login; and what isn't there is none the less unlocked.
+        // Unlocking is case-insensitive, like login, and succeeds for unknown users and mounts.
         for (accessor, name) in [
             (&one, "ANN"),
             (&one, "zed"),
@@ -259,7 +261,7 @@ mod tests {
         assert!(can_log_in(&mut world, "auth/one/login/ann"));
         assert!(!can_log_in(&mut world, "auth/one/login/bob"));
         fail(&mut world, "auth/one/login/zed", 1);
-        // Failures that lock nobody yet are forgotten, too.
+        // Unlocking also resets a count that is below the threshold.
         fail(&mut world, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
         unlock(&mut world, &two, "ann");
         fail(&mut world, "auth/two/login/ann", LOGIN_FAILURES_MAX - 1);
@@ -305,7 +307,7 @@ mod tests {
         assert_eq!(locked(&mut world, None, 9), [(one, "ann".to_owned())]);
         world.pass(60);
         assert!(locked(&mut world, None, 9).is_empty());
-        // Failures are remembered for longer than that: one more locks the name again.
+        // The failure count outlasts the lock, so one more failure locks the name again.
         fail(&mut world, "auth/one/login/ann", 1);
         assert!(!can_log_in(&mut world, "auth/one/login/ann"));
         world.pass(60);

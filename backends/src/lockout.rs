@@ -1,14 +1,15 @@
-//! Against guessing: a name under which too many logins in a row have failed is locked for a while, whatever
-//! is shown for it. An auth method whose proofs can be guessed calls [`Request::claim`], and that is all.
-//! How many failures lock a name, and for how long, its mount may say.
+//! User lockout, which limits password guessing. After too many consecutive failed logins, a name
+//! is locked for a time, even for correct credentials. An auth method with guessable credentials
+//! only has to call [`Request::claim`]. The threshold and duration can be tuned per mount.
 //!
-//! Failures are counted in memory of a fixed size, on the active node alone. The lock of a user who exists is
-//! committed, so that it holds on the next active node, too; it lies among the rows of the mount and ends with
-//! it. Other names are locked in memory: guessing fills no storage, and a lock doesn't tell who exists.
+//! Failures are counted in a fixed-size table in the active node's memory. The lock of an existing
+//! user is committed, so that it survives a failover. It is stored with the mount's records and
+//! deleted with them. Other names are locked only in memory, so guessing cannot fill storage and a
+//! lock does not reveal which users exist.
 
 #![expect(
     clippy::disallowed_types,
-    reason = "what one call is refused for counts for those of other threads"
+    reason = "failed login counts are shared between threads"
 )]
 
 use std::{
@@ -32,9 +33,9 @@ use crate::{
     request::Request,
 };
 
-/// Names that share a part of the table.
+/// Number of slots in each set of the set-associative table.
 const WAYS: usize = 8;
-/// Its parts.
+/// Number of sets in the table.
 const SETS: usize = FAILED_LOGIN_NAMES_MAX / WAYS;
 const LOCK: Ttl = match Ttl::from_seconds(LOGIN_LOCK_SECONDS) {
     Ok(ttl) => ttl,
@@ -44,10 +45,10 @@ const LOCK: Ttl = match Ttl::from_seconds(LOGIN_LOCK_SECONDS) {
 const LOCKED: Refusal = Refusal::new(
     ErrorKind::PermissionDenied,
     "PERMISSION_DENIED",
-    "permission denied: too many logins under this name have failed; it is locked for a while",
+    "permission denied: the user is temporarily locked out after too many failed logins",
 );
 
-/// When an auth method locks names.
+/// The lockout settings of an auth method.
 #[derive(Clone, Copy)]
 pub(crate) struct Rules {
     threshold: u32,
@@ -56,7 +57,7 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// Those of this mount; `None`: it locks none.
+    /// Returns the mount's settings, or `None` if lockout is disabled.
     pub fn of(mount: &MountRecord) -> Option<Self> {
         let lockout = mount.user_lockout.unwrap_or_default();
         (!lockout.disabled).then(|| Self {
@@ -69,10 +70,11 @@ impl Rules {
     }
 }
 
-/// How many logins have failed in a row under a name. Those that lock a user are a record under its name.
+/// The count of consecutive failed logins for a name. It is stored under the user's name once it
+/// locks the user.
 #[derive(Clone, Copy, prost::Message)]
 pub(crate) struct Failures {
-    // 1 was the end of the lock.
+    // Tag 1 is reserved: it held the lock's expiry time.
     #[prost(uint32, tag = "2")]
     count: u32,
     #[prost(uint64, tag = "3")]
@@ -84,12 +86,12 @@ impl Record for Failures {
 }
 
 impl Failures {
-    /// Whether they lock the name now.
+    /// Returns whether these failures lock the name at `now`.
     pub fn lock(&self, rules: &Rules, now: UnixMillis) -> bool {
         self.count >= rules.threshold && now < self.last().saturating_add(rules.lock)
     }
 
-    /// How many of them still count when there is one more.
+    /// Returns the count that a new failure adds to, which is 0 after the counter reset time.
     fn remembered(&self, rules: &Rules, now: UnixMillis) -> u32 {
         match now < self.last().saturating_add(rules.reset) {
             true => self.count,
@@ -102,22 +104,23 @@ impl Failures {
     }
 }
 
-/// Who somebody says to be at an auth method.
+/// The user name that a login attempt claims.
 pub struct LoginAttempt {
     mount: MountId,
     name: String,
-    /// Whether there is such a user. Who is made after others have tried the name begins anew.
+    /// Whether the user exists. A user created after failed attempts on its name starts with a
+    /// count of zero.
     exists: bool,
-    /// By what its failures are found.
+    /// The key of the name's failure count.
     pub hash: NameHash,
-    /// `None`: no name is locked there.
+    /// `None` if lockout is disabled for the mount.
     rules: Option<Rules>,
-    /// The failures that locked it last.
+    /// The stored failures from the name's last lockout.
     before: Failures,
 }
 
 impl LoginAttempt {
-    /// Whether the name is locked on every node.
+    /// Returns whether a committed lock is in effect.
     fn is_locked(&self, now: UnixMillis) -> bool {
         let rules = self.rules.as_ref();
         rules.is_some_and(|rules| self.before.lock(rules, now))
@@ -125,11 +128,11 @@ impl LoginAttempt {
 }
 
 impl Request<'_> {
-    /// Somebody says to be `name`, and shows what could be guessed. To be called before that is looked at;
-    /// whoever runs the login counts how it ends.
+    /// Records a login attempt for `name` with guessable credentials. Call this before verifying
+    /// them. The pipeline then counts the outcome.
     ///
     /// # Errors
-    /// Too many logins under this name have failed.
+    /// Fails if the name is locked.
     pub fn claim(&mut self, name: &str, exists: bool) -> Result<(), Refusal> {
         let (context, mount) = (self.context, self.mount.id);
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
@@ -146,7 +149,7 @@ impl Request<'_> {
         if claim.is_locked(context.now) || failed.that_lock(&claim, context.now).is_some() {
             return Err(LOCKED);
         }
-        // Only if the login succeeds: nothing else is committed.
+        // The deletion is committed only if the login succeeds.
         if kept.is_some() {
             self.delete::<Failures>(name);
         }
@@ -154,7 +157,7 @@ impl Request<'_> {
         Ok(())
     }
 
-    /// Ends the lock of a name, and forgets its failures: an operator has vouched for who it is.
+    /// Unlocks a name and resets its failure count, on behalf of an operator.
     pub fn unlock(&mut self, name: &str) {
         let (context, mount) = (self.context, self.mount.id);
         self.answers.unlock(context, mount, name, &mut self.txn);
@@ -162,15 +165,15 @@ impl Request<'_> {
 }
 
 impl Answers {
-    /// Ends the lock of a name at this auth method, and forgets its failures once that is committed.
+    /// Unlocks a name in an auth method. The in-memory count is reset after the commit.
     pub(crate) fn unlock(&self, context: Context<'_>, mount: MountId, name: &str, txn: &mut Txn) {
         let key = BackendKey::new(context.view.barrier(), mount, Failures::KIND, name);
         txn.delete::<BackendRows>(&key);
         *self.unlocked.borrow_mut() = Some(key.name);
     }
 
-    /// To be told once how a call has ended: the reason of its refusal, if it was refused. Gives the claim
-    /// of a user who is to be [locked](lock).
+    /// Records a request's outcome, with the error reason if it failed. Call this once per request.
+    /// Returns the attempt if its user must now be [locked](lock).
     pub fn ended(&self, refusal: Option<&str>, now: UnixMillis) -> Option<LoginAttempt> {
         if let (Some(name), None) = (self.unlocked.take(), refusal) {
             self.failed_logins.forget(name);
@@ -188,11 +191,11 @@ impl Answers {
     }
 }
 
-/// Locks a user on every node. There is nothing to write once the auth method is gone, or the name was unlocked
-/// here: `failed` has forgotten it then.
+/// Plans the transaction that locks a user on every node. It is empty if the auth method was
+/// disabled, or if the name was unlocked and `failed` no longer has its count.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Fails if the state cannot be read or the record cannot be encrypted.
 pub fn lock(
     context: Context<'_>,
     claim: &LoginAttempt,
@@ -202,7 +205,7 @@ pub fn lock(
     let mut txn = Txn::default();
     let mounts = context.cache.mounts.of(context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    // Whoever unlocks the name meanwhile deletes this row, which sends the lock back.
+    // Read the row so that a concurrent unlock, which deletes it, conflicts with this transaction.
     let key = BackendKey::new(
         context.view.barrier(),
         claim.mount,
@@ -219,13 +222,13 @@ pub fn lock(
     Ok(txn)
 }
 
-/// The failures of a name.
+/// The failure count of one name.
 #[derive(Clone, Copy, Default)]
 struct Slot {
     name: Option<NameHash>,
     exists: bool,
     failures: Failures,
-    /// When they say nothing any more.
+    /// When both the lock and the count have expired.
     until: UnixMillis,
 }
 
@@ -234,7 +237,7 @@ impl Slot {
         self.name == Some(claim.hash) && self.exists == claim.exists
     }
 
-    /// How much it says.
+    /// Returns the eviction priority. The slot with the lowest weight is evicted first.
     fn weight(&self, now: UnixMillis) -> u32 {
         match now < self.until {
             true => self.failures.count,
@@ -243,7 +246,7 @@ impl Slot {
     }
 }
 
-/// How many logins have failed in a row, by name. Empty until the first login.
+/// Counts consecutive failed logins by name. The table is allocated at the first login.
 #[derive(Default)]
 pub struct FailedLogins(Mutex<Vec<[Slot; WAYS]>>);
 
@@ -253,12 +256,12 @@ impl FailedLogins {
         if sets.is_empty() {
             sets.resize(SETS, Default::default());
         }
-        // The hash has a key: nobody can aim at the place of another name.
+        // The hash is keyed, so an attacker cannot target another name's set.
         let [first, second, ..] = *name.as_bytes();
         look(&mut sets[usize::from(u16::from_be_bytes([first, second])) % SETS])
     }
 
-    /// The failures that lock a name now, as far as this node has counted them.
+    /// Returns the failures counted on this node, if they currently lock the name.
     fn that_lock(&self, claim: &LoginAttempt, now: UnixMillis) -> Option<Failures> {
         let rules = claim.rules?;
         self.with(claim.hash, |set| {
@@ -267,13 +270,13 @@ impl FailedLogins {
         })
     }
 
-    /// Counts a failure, and says whether it is the one that locks the name.
+    /// Counts a failure. Returns whether this failure locks the name.
     fn count(&self, claim: &LoginAttempt, now: UnixMillis) -> bool {
         let Some(rules) = claim.rules else {
             return false;
         };
         self.with(claim.hash, |set| {
-            // The slot of the name, or else the one that says least.
+            // Use the name's own slot, or evict the one with the lowest weight.
             let rank = |slot: &&mut Slot| (!slot.is_of(claim), slot.weight(now), slot.until);
             let Some(slot) = set.iter_mut().min_by_key(rank) else {
                 return false;
@@ -298,8 +301,8 @@ impl FailedLogins {
         })
     }
 
-    /// Forgets the failures of a name, also from before there was such a user: a login has succeeded, an
-    /// operator has unlocked it, or its lock is committed.
+    /// Resets a name's count, including failures from before the user existed. Called after a
+    /// successful login, an unlock, or the commit of the lock.
     pub fn forget(&self, name: NameHash) {
         self.with(name, |set| {
             for slot in set.iter_mut().filter(|slot| slot.name == Some(name)) {
@@ -360,7 +363,8 @@ mod tests {
         assert!(!failed.count(&one, over) && !is_locked(&one, over));
     }
 
-    /// As Vault and OpenBao do it, to the letter: a lock outlasts the memory of failures, and the other way around.
+    /// As in Vault and OpenBao, a lock can outlast the failure count, and the count can outlast the
+    /// lock.
     #[test]
     fn a_mount_says_what_locks_a_name_and_for_how_long() {
         let mount = MountId::issue(&mut TestRandom::new(1));
@@ -378,11 +382,11 @@ mod tests {
         let long_lock = ruled(2, 100, 10);
         assert!(!failed.count(&long_lock, at(0)) && !failed.count(&long_lock, at(10)));
         assert!(failed.count(&long_lock, at(19)));
-        // Who tries meanwhile, together with the one that locked it, locks it no second time.
+        // A concurrent failure does not lock the name a second time.
         assert!(!failed.count(&long_lock, at(19)));
         let is_locked = |claim, now| failed.that_lock(claim, now).is_some();
         assert!(is_locked(&long_lock, at(118)) && !is_locked(&long_lock, at(119)));
-        // What the mount says now counts.
+        // The mount's current settings apply.
         let milder = [ruled(4, 100, 10), ruled(2, 5, 10)];
         let none = LoginAttempt {
             rules: None,
@@ -396,7 +400,7 @@ mod tests {
         let long_memory = ruled(2, 10, 100);
         assert!(!failed.count(&long_memory, at(0)) && failed.count(&long_memory, at(0)));
         assert!(!is_locked(&long_memory, at(10)) && failed.count(&long_memory, at(10)));
-        // The same where the lock was committed, and its failures are in no memory.
+        // The same holds when the lock was committed and the count is no longer in memory.
         let before = failed.that_lock(&long_memory, at(10)).unwrap();
         failed.forget(long_memory.hash);
         let locked = LoginAttempt {
@@ -434,7 +438,7 @@ mod tests {
         assert!(!locks());
     }
 
-    /// A crowd of names pushes out other names of the crowd first.
+    /// A flood of names evicts other names from the flood first.
     #[test]
     fn who_was_tried_most_is_forgotten_last() {
         let mount = MountId::issue(&mut TestRandom::new(1));

@@ -1,4 +1,4 @@
-//! What can be mounted, by the type and the options that a mount names.
+//! Looks up and validates backends by mount type and options.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,10 @@ use crate::{
 };
 
 impl Backend {
-    /// What is mounted there; `None`: this build doesn't know it.
+    /// Returns the mount's backend, or `None` if this build does not include it.
     pub fn of(mount: &MountRecord) -> Option<&'static Self> {
         let mut fitting = ALL.iter().copied().filter(|backend| {
-            // An engine and an auth method may have one name.
+            // A secrets engine and an auth method may share a name.
             backend.kind == mount.kind() && backend.name == mount.backend
         });
         let version = mount.version();
@@ -21,10 +21,10 @@ impl Backend {
     }
 }
 
-/// Whether a backend of this type can be mounted with these options.
+/// Checks that a backend of this type can be mounted with these options.
 ///
 /// # Errors
-/// There is none, or it doesn't know one of them.
+/// Fails if the type or an option is unsupported.
 pub fn check_mount(
     kind: Kind,
     name: &str,
@@ -39,19 +39,19 @@ pub fn check_mount(
         .collect();
     if versions.is_empty() {
         let problem = match kind {
-            Kind::Secrets => "no engine that can be mounted",
-            Kind::Auth => "no auth method that can be enabled",
+            Kind::Secrets => "no such secrets engine",
+            Kind::Auth => "no such auth method",
         };
         return Err(Refusal::argument("type", problem));
     }
     let versions: Vec<_> = versions.iter().flatten().map(u32::to_string).collect();
     let problem = match options.get(MountRecord::VERSION) {
-        _ if versions.is_empty() && !options.is_empty() => format!("{name} knows none"),
+        _ if versions.is_empty() && !options.is_empty() => format!("{name} accepts no options"),
         _ if options.keys().any(|option| option != MountRecord::VERSION) => {
-            format!("{name} knows \"version\" alone")
+            format!("{name} accepts only the \"version\" option")
         }
         Some(version) if !versions.contains(version) => {
-            format!("version is {}", versions.join(" or "))
+            format!("version must be {}", versions.join(" or "))
         }
         _ => return Ok(()),
     };
@@ -76,9 +76,9 @@ mod tests {
         let kv = |options| check(Kind::Secrets, "kv", options);
         assert_eq!(kv(&[]), "ok");
         assert_eq!(kv(&[("version", "2")]), "ok");
-        assert_eq!(kv(&[("version", "3")]), "options: version is 1 or 2");
-        assert_eq!(kv(&[("version", "x")]), "options: version is 1 or 2");
-        assert_eq!(kv(&[("a", "1")]), "options: kv knows \"version\" alone");
+        assert_eq!(kv(&[("version", "3")]), "options: version must be 1 or 2");
+        assert_eq!(kv(&[("version", "x")]), "options: version must be 1 or 2");
+        assert_eq!(kv(&[("a", "1")]), "options: kv accepts only the \"version\" option");
         for (kind, name) in [
             (Kind::Secrets, "cubbyhole"),
             (Kind::Secrets, "none"),

@@ -1,6 +1,6 @@
-//! Notes of what is about to be done in another system. A call that makes something there whose secret that system draws
-//! writes down first what it takes to clear it away, in a transaction of its own: whatever breaks off, the next
-//! one who looks finds the note.
+//! Intent records. Before a request creates something whose secret an external system generates, it
+//! commits the information needed for cleanup in a separate transaction. If the request is
+//! interrupted, a later request or task finds the record.
 
 use tenure_core::{
     random::Random,
@@ -17,7 +17,8 @@ use crate::{
     request::Request,
 };
 
-/// A record that must stand before its call goes on. It has no `Debug`: it may hold secrets.
+/// A record that must be committed before its request continues. Does not implement `Debug` because
+/// it may hold secrets.
 #[derive(Clone)]
 pub struct Note {
     mount: MountId,
@@ -26,7 +27,7 @@ pub struct Note {
     data: Secret<Vec<u8>>,
 }
 
-/// Two notes of the same record are one question: what they hold is drawn anew by each run of a call.
+/// Equality ignores the data, which is generated again each time the request is planned.
 impl PartialEq for Note {
     fn eq(&self, other: &Self) -> bool {
         (self.mount, self.kind, &self.name) == (other.mount, other.kind, &other.name)
@@ -36,10 +37,10 @@ impl PartialEq for Note {
 impl Eq for Note {}
 
 impl Note {
-    /// The transaction that writes it, and what its call is told then.
+    /// Plans the transaction that writes the record.
     ///
     /// # Errors
-    /// The mount is gone.
+    /// Fails if the mount no longer exists.
     pub fn plan(&self, context: Context<'_>, random: &mut dyn Random) -> Result<Txn, Refusal> {
         let mounts = context.cache.mounts.of(context.view)?;
         let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
@@ -56,17 +57,18 @@ impl Note {
         Ok(txn)
     }
 
-    /// What its call is told once it stands.
+    /// Returns the result to give the request once the record is committed.
     pub fn written(&self) -> Answer {
         Answer::Noted(self.data.clone())
     }
 }
 
 impl Request<'_> {
-    /// Writes a record before the call goes on, once, and gives it as it was written.
+    /// Commits a record, once, before the request continues. Returns the record as it was
+    /// committed.
     ///
     /// # Errors
-    /// It doesn't stand yet, as with [`Request::ask`].
+    /// Fails while the commit is pending, like [`Request::call_external`].
     pub fn note<R: Record>(&self, name: &str, record: &R) -> Result<R, Refusal> {
         let note = Note {
             mount: self.mount.id,

@@ -1,4 +1,4 @@
-//! The patterns of endpoints: which of them a path below a mount fits, and what their variables stand for.
+//! Matches a path relative to a mount against the endpoint patterns, and captures their variables.
 
 use tenure_core::{
     refusal::Refusal,
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Backend {
-    /// The endpoint for a path below the mount, with what its pattern captures.
+    /// Returns the endpoint for a path relative to the mount, and the captured variables.
     pub(crate) fn endpoint<'p>(
         &'static self,
         verb: Verb,
@@ -36,7 +36,8 @@ impl Backend {
         Ok((found.ok_or(UNSUPPORTED)?, captures))
     }
 
-    /// The pattern that fits best: segment by segment, what is named goes before what is captured.
+    /// Returns the best matching pattern. Segments are compared in order, and a literal beats a
+    /// variable.
     pub(crate) fn pattern<'p>(
         &self,
         below: &[&'p str],
@@ -50,14 +51,15 @@ impl Backend {
     }
 }
 
-/// What a variable of a pattern stands for.
+/// The path segments that a pattern variable captured.
 pub(crate) struct Capture<'a> {
     pub name: &'static str,
     pub segments: Vec<&'a str>,
 }
 
 impl Capture<'_> {
-    /// A name in a mount is bounded by itself: where it is asked for, and for what, adds nothing.
+    /// Checks the path limits against the captured name only, so the mount path and endpoint prefix
+    /// do not count.
     fn check(&self) -> Result<(), Refusal> {
         let slashes = self.segments.len().saturating_sub(1);
         let bytes = self.segments.iter().map(|segment| segment.len());
@@ -70,7 +72,7 @@ impl Capture<'_> {
     }
 }
 
-/// How a part of a pattern fits: the later, the better.
+/// How a pattern segment matches, from least to most specific.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
     Rest,
@@ -79,8 +81,8 @@ enum Fit {
     End,
 }
 
-/// How a pattern fits a path, part by part, and what it captures; `None`: it doesn't. `{x...}` also stands
-/// for no segment at all: lists begin there.
+/// Returns how each pattern segment matches and the captured variables, or `None` if the path does
+/// not match. `{x...}` also matches zero segments, so that the root can be listed.
 fn fit<'p>(pattern: &'static str, below: &[&'p str]) -> Option<(Vec<Fit>, Vec<Capture<'p>>)> {
     let (mut fit, mut captures, mut rest) = (Vec::new(), Vec::new(), below);
     for part in pattern.split('/').filter(|part| !part.is_empty()) {
@@ -116,7 +118,7 @@ fn fit<'p>(pattern: &'static str, below: &[&'p str]) -> Option<(Vec<Fit>, Vec<Ca
 mod tests {
     use super::*;
 
-    /// The pattern that fits best, and what it captures.
+    /// Returns the best matching pattern and its captures.
     fn best(patterns: &[&'static str], path: &str) -> Option<(&'static str, String)> {
         let below: Vec<_> = path.split('/').filter(|part| !part.is_empty()).collect();
         let fitting = patterns

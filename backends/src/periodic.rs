@@ -1,4 +1,4 @@
-//! What backends do at their mounts by themselves, without a caller: the active node runs it.
+//! Periodic backend tasks, which the active node runs on each mount without a caller.
 
 use tenure_core::{
     random::Random,
@@ -16,10 +16,10 @@ use crate::{
     route::Planned,
 };
 
-/// The mounts at which there may be something to do.
+/// Returns the mounts whose backend has a periodic task.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn periodic_mounts(context: Context<'_>) -> Result<Vec<MountId>, Refusal> {
     let mounts = context.cache.mounts.of(context.view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
@@ -31,10 +31,11 @@ fn periodic(mount: &MountRecord) -> Option<Run> {
     Backend::of(mount)?.periodic
 }
 
-/// Plans a page of what there is to do at a mount; the reply names the next one. A mount that is gone has nothing.
+/// Plans one page of a mount's periodic task. The reply holds the next page's token. Does nothing
+/// if the mount no longer exists.
 ///
 /// # Errors
-/// What the backend refuses, unless `answers` have an open question.
+/// Returns the backend's error, which must be ignored if `calls` has a pending external call.
 pub fn run_periodic(
     context: Context<'_>,
     mount: MountId,

@@ -1,73 +1,75 @@
-//! What is asked of PostgreSQL servers. Statements are those that users have written, with places for a name, a password
-//! and an end: whoever carries a call out fills them in.
+//! Describes calls to PostgreSQL servers. Statements are user-supplied templates with placeholders
+//! for the name, password and expiry time, which the server fills in when it executes the call.
 
 use tenure_core::{
     state::ConnectionKey,
     types::{Secret, Ttl},
 };
 
-/// A call to a server. It has no `Debug`: it holds secrets.
+/// A call to a PostgreSQL server. Does not implement `Debug` because it holds secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PostgresCall {
-    /// Which server, and as whom.
+    /// The server and its login credentials.
     pub server: PostgresServer,
-    /// What is done there.
+    /// The operation to perform.
     pub work: PostgresWork,
 }
 
-/// A server, and how to log in there.
+/// The connection settings of a PostgreSQL server.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PostgresServer {
-    /// Whose connections these are.
+    /// Identifies the connection pool.
     pub connection: ConnectionKey,
-    /// Its address, with places for name and password.
+    /// The connection URL, with placeholders for the user name and password.
     pub url: String,
     /// The name to log in with.
     pub username: String,
     /// The password to log in with.
     pub password: Secret<String>,
-    /// The one to log in with if that is refused: it is being changed, and this may be in force by now.
+    /// The password to try if the first is rejected. It is set during a rotation, and may already
+    /// be in effect.
     pub next_password: Option<Secret<String>>,
-    /// Certificates in PEM of who may have signed that of the server; empty: those of the system.
+    /// PEM-encoded CA certificates. If empty, the system trust store is used.
     pub authorities: String,
-    /// Certificate and key in PEM that are shown to the server; empty: none.
+    /// The PEM-encoded client certificate and key, or empty.
     pub certificate: Secret<String>,
-    /// Most connections at a time.
+    /// Maximum number of open connections.
     pub connections_max: u32,
 }
 
-/// What is done.
+/// An operation on a PostgreSQL server.
 #[derive(Clone, PartialEq, Eq)]
 pub enum PostgresWork {
-    /// Nothing: that one can log in is all there is to know.
+    /// Only checks that the login succeeds.
     LogIn,
-    /// The same, for a server that nobody uses yet: no session is kept.
+    /// Like `LogIn`, for a connection that is not in use yet. The session is not pooled.
     Try,
-    /// Like `Try`, and also checks that the user can revoke the users that the connection has created.
+    /// Like `TestConnection`, and also checks that the user can revoke the users that the
+    /// connection has created.
     CheckAdmin,
-    /// These statements, in one transaction.
+    /// Executes statements in one transaction.
     Run(Statements),
 }
 
-/// Statements about one user.
+/// SQL statements for one user.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Statements {
-    /// The statements, with places.
+    /// The statements, with placeholders.
     pub texts: Vec<String>,
     /// The user's name.
     pub name: String,
-    /// The password that it gets.
+    /// The password to set.
     pub password: Option<Secret<String>>,
-    /// Whether the server is sent the password itself, and not what it keeps of it.
+    /// Whether to send the password in plaintext instead of as a hash.
     pub is_plain: bool,
-    /// For how long from now on the user may log in.
+    /// How long from now the user may log in.
     pub ttl: Option<Ttl>,
 }
 
-/// A user that is to be ended.
+/// A database user to revoke.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndedUser {
-    /// Its name.
+    /// The user's name.
     pub name: String,
     /// Its revocation statements, with placeholders. Without any, its objects are reassigned and it is dropped.
     pub texts: Vec<String>,
@@ -78,7 +80,8 @@ pub struct EndedUser {
 }
 
 impl PostgresCall {
-    /// Whether it does for another call, too: a user that was given more time than is left now has enough.
+    /// Returns whether this call makes `other` unnecessary. A call that granted a longer TTL covers
+    /// one with a shorter TTL.
     pub fn covers(&self, other: &Self) -> bool {
         match (&self.work, &other.work) {
             (PostgresWork::Run(done), PostgresWork::Run(wanted)) => {
@@ -93,13 +96,13 @@ impl PostgresCall {
     }
 }
 
-/// What came of a call.
+/// The result of a PostgreSQL call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PostgresAnswer {
-    /// It is done.
+    /// The call succeeded.
     Done,
-    /// The server has refused, for this reason: nothing was changed.
+    /// The server rejected the call for the given reason. Nothing changed.
     Refused(String),
-    /// The server wasn't reached, or the connection broke, for this reason.
+    /// The server was unreachable or the connection failed, for the given reason.
     Unreachable(String),
 }

@@ -1,5 +1,6 @@
-//! What a backend has to know and state doesn't hold: slow arithmetic, the answer of another system. The
-//! first run ends at the question; whoever runs it finds the answer with no state pinned, and runs it again.
+//! External calls: how a backend obtains anything outside the state, such as a slow computation or
+//! an external system's response. Planning stops at the first call without a result. The pipeline
+//! executes the call with no view pinned, then plans the request again.
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -17,43 +18,44 @@ use crate::{
     postgres::{PostgresAnswer, PostgresCall},
 };
 
-/// A question. It has no `Debug`: it may hold secrets.
+/// An operation that runs outside planning. Does not implement `Debug` because it may hold secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Question {
-    /// Arithmetic that takes milliseconds or more, and may draw randomness of its own.
+    /// A computation that takes milliseconds or longer. It may use its own randomness.
     Compute {
-        /// What is done with the input.
+        /// The function to run.
         work: Work,
         /// The input.
         input: Zeroizing<Vec<u8>>,
     },
-    /// Arithmetic in short pieces, between which others take their turn. It waits among its like, and not behind
-    /// what is slow.
+    /// A computation in short chunks, between which other requests can run. It has its own queue,
+    /// so it does not wait behind slow computations.
     ComputeParts {
-        /// What is done with each input.
+        /// The function to run on each input.
         work: Work,
         /// The inputs.
         inputs: Vec<Zeroizing<Vec<u8>>>,
     },
-    /// A request to another system.
+    /// An HTTPS request to an external system.
     Https(HttpsRequest),
-    /// A call to a PostgreSQL server, which the active node makes.
+    /// A PostgreSQL call. Runs only on the active node.
     Postgres(Box<PostgresCall>),
-    /// What the pod that the node runs in has been given by Kubernetes.
+    /// Reads the Kubernetes service account of the node's pod.
     ServiceAccount,
-    /// A call of AWS, which the active node makes.
+    /// An AWS call. Runs only on the active node.
     Aws(Box<AwsCall>),
-    /// A record that must stand before the call goes on.
+    /// Commits an intent record before the request continues.
     Note(Note),
 }
 
 impl Question {
-    /// Whether the active node alone may find its answer: it acts for the whole cluster.
+    /// Returns whether only the active node may execute this call, because it acts for the whole
+    /// cluster.
     pub fn is_for_active_node(&self) -> bool {
         matches!(self, Self::Postgres(_) | Self::Aws(_) | Self::Note(_))
     }
 
-    /// Whether its answer is that to another question, too.
+    /// Returns whether this call's result also serves as the result of `other`.
     fn covers(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Postgres(known), Self::Postgres(asked)) => known.covers(asked),
@@ -62,12 +64,12 @@ impl Question {
     }
 }
 
-/// Arithmetic by its name, so that two questions can be compared.
+/// A named function. The name lets two external calls be compared.
 #[derive(Clone, Copy)]
 pub struct Work {
-    /// Its name.
+    /// The name, which must be unique.
     pub name: &'static str,
-    /// Input to output. `None`: the input can't be worked on.
+    /// The function. Returns `None` if the input is invalid.
     pub run: fn(&[u8]) -> Option<Zeroizing<Vec<u8>>>,
 }
 
@@ -79,56 +81,56 @@ impl PartialEq for Work {
 
 impl Eq for Work {}
 
-/// The service account of a pod. It has no `Debug`: it holds a secret.
+/// A pod's service account. Does not implement `Debug` because it holds a secret.
 #[derive(Clone)]
 pub struct ServiceAccount {
-    /// By which the cluster's API knows the pod. It is replaced from time to time.
+    /// The token that authenticates the pod to the Kubernetes API. It is rotated periodically.
     pub token: Zeroizing<String>,
-    /// Certificates in PEM of who signs that of the cluster's API.
+    /// The PEM-encoded CA certificates of the Kubernetes API server.
     pub authorities: String,
 }
 
-/// What came of arithmetic; `None`: the input can't be worked on.
+/// The output of a computation, or `None` if the input was invalid.
 pub type Output = Option<Zeroizing<Vec<u8>>>;
 
-/// What came of a question.
+/// The result of an external call.
 #[derive(Clone)]
 pub enum Answer {
-    /// Of arithmetic.
+    /// The output of a computation.
     Computed(Output),
-    /// The same of each piece.
+    /// The output for each chunk of a computation.
     ComputedParts(Vec<Output>),
-    /// Status and body of what the other system said.
+    /// The status and body of an HTTPS response.
     Https(u16, Zeroizing<Vec<u8>>),
-    /// Of a PostgreSQL server.
+    /// The result of a PostgreSQL call.
     Postgres(PostgresAnswer),
     /// The service account, if the node runs in a pod that has one.
     ServiceAccount(Option<ServiceAccount>),
-    /// Of AWS.
+    /// The result of an AWS call.
     Aws(AwsAnswer),
-    /// The record stands, as it was written.
+    /// The intent record's data, as committed.
     Noted(Secret<Vec<u8>>),
-    /// The other system can't be asked at the moment.
+    /// The external system is currently unreachable.
     Unreachable,
 }
 
-/// The answers that one call has so far. A call that runs again, because the state has changed or there is
-/// another question, asks none of them twice.
+/// The external calls of one request, with their results. When the request is planned again, after
+/// a conflict or another external call, no call is repeated.
 #[derive(Default)]
 pub struct Answers {
     known: Vec<(Question, Answer)>,
     open: RefCell<Option<Question>>,
-    /// Who the caller says to be, if the call is a login.
+    /// The claimed user name, if the request is a login.
     pub(crate) claim: RefCell<Option<LoginAttempt>>,
-    /// What is to be done in other systems once the transaction of the last run stands.
+    /// The external work to run after the last plan's transaction commits.
     follow_up: RefCell<Option<FollowUp>>,
-    /// The name that the call unlocks.
+    /// The hash of the name that the request unlocks.
     pub(crate) unlocked: RefCell<Option<NameHash>>,
     pub(crate) failed_logins: Arc<FailedLogins>,
 }
 
 impl Answers {
-    /// None yet, for a call on the node that counts these failed logins.
+    /// Creates an empty set that uses the node's table of failed logins.
     pub fn new(failed_logins: Arc<FailedLogins>) -> Self {
         Self {
             failed_logins,
@@ -136,10 +138,11 @@ impl Answers {
         }
     }
 
-    /// The answer to a question.
+    /// Returns the result of an external call.
     ///
     /// # Errors
-    /// Nobody has it yet: the run must end, and begins again with it.
+    /// Fails if the call has not run yet. The handler must return the error, and is run again once
+    /// the result is available.
     pub fn ask(&self, question: Question) -> Result<&Answer, Refusal> {
         if let Some((_, answer)) = self.known.iter().find(|(known, _)| known.covers(&question)) {
             return Ok(answer);
@@ -148,32 +151,34 @@ impl Answers {
         Err(Refusal::new(
             ErrorKind::Unavailable,
             "UNANSWERED",
-            "a question has no answer yet",
+            "an external call is still pending",
         ))
     }
 
-    /// Something is to be done in other systems once the transaction of this run stands.
+    /// Schedules external work for after this plan's transaction commits.
     pub fn follow_up(&self, follow_up: FollowUp) {
         *self.follow_up.borrow_mut() = Some(follow_up);
     }
 
-    /// Whether the last run has left something to do.
+    /// Returns whether the last plan scheduled a follow-up.
     pub fn has_follow_up(&self) -> bool {
         self.follow_up.borrow().is_some()
     }
 
-    /// What that is, of the last run; nothing is left for the next one.
+    /// Removes and returns the last plan's follow-up.
     pub fn take_follow_up(&self) -> Option<FollowUp> {
         self.follow_up.borrow_mut().take()
     }
 
-    /// Whether the answer to this run isn't whole before a credential is there: another system draws it.
+    /// Returns whether the response is incomplete until the credential exists, because the external
+    /// system generates the secret.
     pub fn is_completed_later(&self) -> bool {
         matches!(&*self.follow_up.borrow(), Some(FollowUp::Issue(issue)) if issue.making.is_drawn_there())
     }
 
-    /// What the transaction of this run has begun in another system, if it has, is told to nobody before it is done. So
-    /// the answer to a request id is kept later.
+    /// Defers the idempotency record until the follow-up completes, so that a retry cannot see the
+    /// response earlier. Returns false if the plan neither creates a credential nor rotates a
+    /// password.
     pub fn keep_later(&self, request: impl FnOnce() -> PendingRequest) -> bool {
         match &mut *self.follow_up.borrow_mut() {
             Some(FollowUp::Issue(issue)) => {
@@ -188,17 +193,18 @@ impl Answers {
         }
     }
 
-    /// The question that the last run ended at, whatever it returned.
+    /// Removes and returns the call at which the last plan stopped, regardless of what the handler
+    /// returned.
     pub fn take_open(&mut self) -> Option<Question> {
         self.open.get_mut().take()
     }
 
-    /// Whether the caller logs in, by something that can be guessed.
+    /// Returns whether the request is a login with guessable credentials.
     pub fn is_of_login(&self) -> bool {
         self.claim.borrow().is_some()
     }
 
-    /// Takes an answer in.
+    /// Stores the result of an external call.
     pub fn add(&mut self, question: Question, answer: Answer) {
         self.known.push((question, answer));
     }

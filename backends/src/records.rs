@@ -1,5 +1,5 @@
-//! What backends keep: records of their own types, each found by its name in the mount, or in a group of them, which
-//! goes at once. They end with the unmount.
+//! Typed storage for backends. A record is identified by its name within the mount, or within a
+//! group that can be deleted at once. Unmounting deletes all records.
 
 use prost::Message;
 use tenure_core::{
@@ -19,14 +19,16 @@ use crate::{
     request::{Request, Scope},
 };
 
-/// A type of record.
+/// A type of stored record.
 pub trait Record: Message + Default {
-    /// Tells it from the other ones of its backend. Never used for anything else, even after the type is
-    /// gone. 255 is that of names that are locked; from 128 on they are those of [ends](crate::ending).
+    /// Distinguishes this type from the backend's other record types. Never reuse a value, even
+    /// after its type is removed. 255 is reserved for lockouts, and values from 128 for the [expiry
+    /// index](crate::expiring).
     const KIND: u8;
 }
 
-/// What a record is found by: its name, or that of a group and its own there. A type has the one or the other.
+/// Identifies a record by name, or by group and name. Each record type uses only one of the two
+/// forms.
 #[derive(Clone, Copy)]
 pub struct RecordName<'a> {
     group: Option<&'a str>,
@@ -57,7 +59,7 @@ impl RecordName<'_> {
     }
 }
 
-/// Writes a record, new or changed, of this mount.
+/// Creates or replaces a record of a mount.
 pub(crate) fn write<R: Record>(
     context: Context<'_>,
     (mount, name): (MountId, RecordName<'_>),
@@ -75,12 +77,12 @@ pub(crate) fn write<R: Record>(
     Ok(())
 }
 
-/// The record of a row.
+/// Decodes the record in a row.
 pub(crate) fn decode<R: Record>(row: &BackendRecord) -> Result<R, Refusal> {
     decode_bytes(&row.data)
 }
 
-/// The record that these bytes are.
+/// Decodes a record from bytes.
 pub(crate) fn decode_bytes<R: Record>(data: &Secret<Vec<u8>>) -> Result<R, Refusal> {
     let record = R::decode(data.expose().as_slice());
     let malformed = ReadError::Malformed {
@@ -94,10 +96,10 @@ impl Scope<'_> {
         name.key::<R>(self.context.view.barrier(), self.mount.id)
     }
 
-    /// The record of this name.
+    /// Returns the named record.
     ///
     /// # Errors
-    /// The state can't be read.
+    /// Fails if the state cannot be read.
     pub fn get<'n, R: Record>(
         &self,
         name: impl Into<RecordName<'n>>,
@@ -112,10 +114,10 @@ impl Scope<'_> {
 }
 
 impl Request<'_> {
-    /// Writes a record, new or changed.
+    /// Creates or replaces a record.
     ///
     /// # Errors
-    /// It can't be sealed.
+    /// Fails if the record cannot be encrypted.
     pub fn put<'n, R: Record>(
         &mut self,
         name: impl Into<RecordName<'n>>,
@@ -125,19 +127,20 @@ impl Request<'_> {
         write(context, at, record, &mut self.txn, self.random)
     }
 
-    /// Deletes a record, if it is there.
+    /// Deletes a record, if it exists.
     pub fn delete<'n, R: Record>(&mut self, name: impl Into<RecordName<'n>>) {
         let key = self.key::<R>(name.into());
         self.txn.delete::<BackendRows>(&key);
     }
 
-    /// Deletes all records of a group, however many they are.
+    /// Deletes all records of a group with one range deletion.
     pub fn delete_group<R: Record>(&mut self, group: &str) {
         let (prefix, _) = self.rows_of::<R>(Some(group));
         self.txn.delete_range(range_of::<BackendRows>(&prefix));
     }
 
-    /// What the keys of these records begin with, in a group or in none, and the key of one by its hash.
+    /// Returns the key prefix of these records, and a function that builds a record's key from its
+    /// name hash.
     fn rows_of<R: Record>(
         &self,
         group: Option<&str>,
@@ -155,15 +158,15 @@ impl Request<'_> {
         (prefix, key)
     }
 
-    /// The page of names of these records that is asked for.
+    /// Returns the requested page of record names.
     ///
     /// # Errors
-    /// There is none at all, or the page's token is of another list.
+    /// Fails if there are no records or the page token is invalid.
     pub fn list<R: Record>(&self) -> Result<Reply, Refusal> {
         self.list_those::<R>(None, |_| Ok(true))
     }
 
-    /// The same for those of a group, or of none, that are to be shown.
+    /// Like `list`, within an optional group, and only for the records that pass `include`.
     pub(crate) fn list_those<R: Record>(
         &self,
         group: Option<&str>,
@@ -189,7 +192,7 @@ impl Request<'_> {
                 false => Ok(Reply::default()),
             };
         };
-        // Where records are large a page may be shorter than asked for.
+        // A page of large records may be shorter than the limit, so check for another row.
         let goes_on = !view.scan::<BackendRows>((behind(last), end), 1)?.is_empty();
         let mut keys = Vec::with_capacity(rows.len());
         for row in rows {

@@ -1,61 +1,61 @@
-//! Refusals that backends share.
+//! Errors shared by all backends.
 
 use tenure_core::{refusal::Refusal, token::ErrorKind, types::limits::SECRET_DATA_BYTES_MAX};
 
-/// There is nothing.
+/// The resource does not exist.
 pub(crate) const NOT_FOUND: Refusal = Refusal::new(
     ErrorKind::NotFound,
     "SECRET_NOT_FOUND",
-    "there is nothing at this path",
+    "no value found at this path",
 );
 
-/// The backend has the path and doesn't do that there.
+/// The path exists but does not support the operation.
 pub(crate) const UNSUPPORTED: Refusal = Refusal::new(
     ErrorKind::Unimplemented,
     "UNSUPPORTED_OPERATION",
-    "this path doesn't support the operation",
+    "this path does not support the operation",
 );
 
-/// The backend has no such path.
+/// No endpoint matches the path.
 pub(crate) const NO_SUCH_PATH: Refusal = Refusal::new(
     ErrorKind::NotFound,
     "NO_ROUTE",
-    "the auth method or engine has no such path",
+    "the auth method or secrets engine has no such path",
 );
 
-/// What was shown to log in proves nothing, in the words of the auth method. It may have been guessed at.
+/// Returns the error for invalid guessable credentials, with the auth method's own message.
 pub(crate) const fn wrong_credentials(message: &'static str) -> Refusal {
     Refusal::new(ErrorKind::InvalidArgument, "WRONG_CREDENTIALS", message)
 }
 
-/// What was shown to log in gives no token, and isn't such that it could be guessed. The log alone is told why.
+/// A login with unguessable credentials was denied. Only the server log has the cause.
 pub(crate) const LOGIN_DENIED: Refusal = Refusal::new(
     ErrorKind::PermissionDenied,
     "PERMISSION_DENIED",
-    "what was shown gives no token: the log of the server says why",
+    "login denied; see the server log for the reason",
 );
 
-/// An auth method doesn't know yet whom it is to ask.
+/// The auth method has no configuration yet.
 pub(crate) const NOT_CONFIGURED: Refusal = Refusal::new(
     ErrorKind::InvalidArgument,
     "INVALID_ARGUMENT",
-    "the auth method isn't configured: write its config first",
+    "the auth method is not configured; write its config first",
 );
 
-/// What it takes to answer, another system has to say.
+/// An external system that the request needs is unreachable.
 pub(crate) const UNREACHABLE: Refusal = Refusal::new(
     ErrorKind::Unavailable,
     "SYSTEM_UNREACHABLE",
-    "the other system that has to be asked can't be reached at the moment",
+    "the external system is currently unreachable",
 );
 
-/// More than can be kept.
+/// Returns the error for data that exceeds the size limit.
 pub(crate) fn too_large() -> Refusal {
-    let message = format!("a secret has at most {SECRET_DATA_BYTES_MAX} bytes");
+    let message = format!("a secret must be at most {SECRET_DATA_BYTES_MAX} bytes");
     Refusal::new(ErrorKind::InvalidArgument, "TOO_LARGE", "").saying(message)
 }
 
-/// The token that says where a page begins is another list's, or made up.
+/// Returns the error for a page token that is malformed or belongs to another list.
 pub(crate) fn bad_page_token() -> Refusal {
-    Refusal::argument("page_token", "not one of ours")
+    Refusal::argument("page_token", "is not a valid page token")
 }

@@ -1,4 +1,5 @@
-//! What an endpoint gets: where its path leads, what it was sent, and where its writes go.
+//! The input of an endpoint handler: the resolved path, the request fields, and the transaction for
+//! its writes.
 
 use std::{collections::BTreeMap, ops::Deref};
 
@@ -26,29 +27,29 @@ use crate::{
     refusals::{UNREACHABLE, bad_page_token},
 };
 
-/// What was asked for can't be worked on, though this crate asked.
+/// A computation rejected its input. This is an internal error, because this crate built the input.
 const NOT_COMPUTED: Refusal =
-    Refusal::new(ErrorKind::Storage, "STORAGE", "an input can't be worked on");
+    Refusal::new(ErrorKind::Storage, "STORAGE", "failed to process the input of an internal computation");
 
-/// Where the path of a call leads, on the state that it is judged by.
+/// A request's resolved path, and the state against which the request is evaluated.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
-    /// State, revocations, bounds and time.
+    /// The view, revocations, TTL limits and current time.
     pub context: Context<'a>,
-    /// Whose call it is; `None` at a login.
+    /// The authenticated caller, or `None` for a login.
     pub caller: Option<&'a Caller>,
-    /// The mount that answers for it.
+    /// The mount that serves the path.
     pub mount: &'a MountRecord,
     pub(crate) captures: &'a [Capture<'a>],
 }
 
 impl<'a> Scope<'a> {
-    /// What `{name}` of the endpoint's path stands for.
+    /// Returns the segment that `{name}` captured.
     pub fn segment(&self, name: &str) -> &'a str {
         self.segments(name).first().copied().unwrap_or_default()
     }
 
-    /// What `{name...}` of the endpoint's path stands for.
+    /// Returns the segments that `{name...}` captured.
     pub fn segments(&self, name: &str) -> &'a [&'a str] {
         let mut captures = self.captures.iter();
         let capture = captures.find(|capture| capture.name == name);
@@ -56,20 +57,20 @@ impl<'a> Scope<'a> {
     }
 }
 
-/// The page of a list that is asked for.
+/// The requested page of a list.
 #[derive(Clone, Copy, Default)]
 pub struct Page<'a> {
-    /// The token that the page before ended with; empty: the first one.
+    /// The token from the previous page. Empty for the first page.
     pub after: &'a str,
-    /// Most rows on it.
+    /// Maximum number of rows.
     pub limit: usize,
 }
 
 impl Page<'_> {
-    /// What the page before ended with, as `read` makes it of the token's bytes; `None` on the first one.
+    /// Decodes the page token with `read`. Returns `None` for the first page.
     ///
     /// # Errors
-    /// The token is none of this list's.
+    /// Fails if the token is not valid for this list.
     pub fn start<T>(&self, read: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, Refusal> {
         if self.after.is_empty() {
             return Ok(None);
@@ -80,12 +81,12 @@ impl Page<'_> {
     }
 }
 
-/// A call that its caller may make. It has no `Debug`: it may hold secrets.
+/// An authorized request. Does not implement `Debug` because it may hold secrets.
 pub struct Request<'a> {
     pub(crate) scope: Scope<'a>,
-    /// The page that a list is to give.
+    /// The requested page, for a list.
     pub page: Page<'a>,
-    /// What is to be written.
+    /// The planned writes.
     pub txn: Txn,
     /// A source of randomness.
     pub random: &'a mut dyn Random,
@@ -102,7 +103,7 @@ impl<'a> Deref for Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// The same request with another body. What it writes is its own.
+    /// Returns a copy of the request with another body and its own empty transaction.
     pub(crate) fn with_body<'b>(&'b mut self, body: &'b Body<'b>) -> Request<'b> {
         Request {
             scope: self.scope,
@@ -114,18 +115,19 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// The answer to a question that state can't answer.
+    /// Returns the result of an external call.
     ///
     /// # Errors
-    /// It isn't known yet: the run must end, and begins again with it.
+    /// Fails if the call has not run yet. The handler must return the error, and is run again once
+    /// the result is available.
     pub fn ask(&self, question: Question) -> Result<&'a Answer, Refusal> {
         self.answers.ask(question)
     }
 
-    /// What comes of slow arithmetic.
+    /// Returns the output of a slow computation.
     ///
     /// # Errors
-    /// It isn't known yet, as with [`Self::ask`]; or the input can't be worked on.
+    /// Fails while the result is pending (see [`Self::call_external`]), or if the input is invalid.
     pub fn compute(&self, work: Work, input: Zeroizing<Vec<u8>>) -> Result<&'a [u8], Refusal> {
         match self.ask(Question::Compute { work, input })? {
             Answer::Computed(Some(output)) => Ok(output),
@@ -133,10 +135,10 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// What comes of arithmetic in short pieces, in their order.
+    /// Returns the outputs of a chunked computation, in input order.
     ///
     /// # Errors
-    /// As with [`Self::compute`].
+    /// See [`Self::compute`].
     pub fn compute_parts(
         &self,
         work: Work,
@@ -151,11 +153,11 @@ impl<'a> Request<'a> {
         outputs.collect::<Option<_>>().ok_or(NOT_COMPUTED)
     }
 
-    /// Status and body of what another system answers.
+    /// Returns the status and body of the response to an HTTPS request.
     ///
     /// # Errors
-    /// It isn't known yet, as with [`Self::ask`]; or the system can't be asked at the moment, which refuses nobody
-    /// for good.
+    /// Fails while the result is pending (see [`Self::call_external`]), or with a retryable error
+    /// if the server is unreachable.
     pub fn ask_https(&self, request: HttpsRequest) -> Result<(u16, &'a [u8]), Refusal> {
         match self.ask(Question::Https(request))? {
             Answer::Https(status, body) => Ok((*status, body)),
@@ -163,10 +165,10 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// The service account of the pod that this node runs in, if it runs in one that has it.
+    /// Returns the service account of this node's pod, if it has one.
     ///
     /// # Errors
-    /// It isn't known yet, as with [`Self::ask`].
+    /// Fails while the result is pending (see [`Self::call_external`]).
     pub fn service_account(&self) -> Result<Option<&'a ServiceAccount>, Refusal> {
         match self.ask(Question::ServiceAccount)? {
             Answer::ServiceAccount(account) => Ok(account.as_ref()),
@@ -174,10 +176,10 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// What a PostgreSQL server answers.
+    /// Returns the result of a PostgreSQL call.
     ///
     /// # Errors
-    /// It isn't known yet, as with [`Self::ask`].
+    /// Fails while the result is pending (see [`Self::call_external`]).
     pub fn ask_postgres(&self, call: PostgresCall) -> Result<&'a PostgresAnswer, Refusal> {
         match self.ask(Question::Postgres(Box::new(call)))? {
             Answer::Postgres(answer) => Ok(answer),
@@ -185,10 +187,11 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// What AWS answers.
+    /// Returns the values in the response to an AWS call.
     ///
     /// # Errors
-    /// It isn't known yet, as with [`Self::ask`]; or AWS refuses, or can't be asked.
+    /// Fails while the result is pending (see [`Self::call_external`]), or if AWS rejects the call
+    /// or is unreachable.
     pub fn ask_aws(&self, call: AwsCall) -> Result<&'a AwsValues, Refusal> {
         match self.ask(Question::Aws(Box::new(call)))? {
             Answer::Aws(AwsAnswer::Done(values)) => Ok(values),
@@ -200,10 +203,10 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// Puts on lease what ends in another system by itself after this time. It can't be renewed.
+    /// Creates a non-renewable lease for a credential that expires on its own after `ttl`.
     ///
     /// # Errors
-    /// The caller's token can't hold a lease, or a quota has no room.
+    /// Fails if the caller's token cannot hold a lease, or a quota is exceeded.
     pub fn lend(&mut self, path: Path, ttl: Ttl) -> Result<Granted, Refusal> {
         let caller = self.caller.ok_or(TokenError::InvalidToken)?;
         let plan = credential::lend_until_its_end(self.context, caller, path, ttl, self.random)?;
@@ -211,11 +214,11 @@ impl<'a> Request<'a> {
         Ok(plan.response)
     }
 
-    /// Has a credential made in another system once this transaction stands, on lease for the caller's token. The reply
-    /// is given once it is there.
+    /// Creates a lease for the caller's token, and schedules the credential's creation for after
+    /// the commit. The response is sent once the credential exists.
     ///
     /// # Errors
-    /// The caller's token can't hold a lease, or a quota has no room.
+    /// Fails if the caller's token cannot hold a lease, or a quota is exceeded.
     pub fn issue<M: Into<Making>>(
         &mut self,
         new: NewCredential<'_>,
@@ -234,32 +237,32 @@ impl<'a> Request<'a> {
         Ok(plan.response)
     }
 
-    /// Has something done in another system once this transaction stands. The reply is given after it.
+    /// Schedules external work for after the commit. The response waits for it.
     pub fn follow_up(&self, follow_up: FollowUp) {
         self.answers.follow_up(follow_up);
     }
 
-    /// All that was sent, as it was written: the text of a JSON object.
+    /// Returns the raw request body, a JSON object.
     pub fn body(&self) -> &'a [u8] {
         self.body.text().as_bytes()
     }
 
-    /// Whether a field was sent, be it as `null`.
+    /// Returns whether a field is present, even as `null`.
     pub fn is_given(&self, field: &Field) -> bool {
         self.body.value(field).is_some()
     }
 
-    /// Whether a field was sent as `null`.
+    /// Returns whether a field is `null`.
     pub fn is_null(&self, field: &Field) -> bool {
         self.body.value(field) == Some("null")
     }
 
-    /// Whether a duration below zero was sent.
+    /// Returns whether a field is a negative duration.
     pub fn is_negative(&self, field: &Field) -> bool {
         self.body.value(field).is_some_and(is_negative)
     }
 
-    /// A field as `read` understands it; `null` is as good as none.
+    /// Parses a field with `read`, treating `null` as absent.
     fn field<T>(
         &self,
         field: &Field,
@@ -269,100 +272,100 @@ impl<'a> Request<'a> {
         value.map(|value| read(field, value)).transpose()
     }
 
-    /// A text.
+    /// Returns a string field.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn text(&self, field: &Field) -> Result<Option<String>, Refusal> {
         self.field(field, Field::text)
     }
 
-    /// A text that is a secret.
+    /// Returns a secret string field.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn secret(&self, field: &Field) -> Result<Option<Secret<String>>, Refusal> {
         Ok(self.text(field)?.map(Secret::new))
     }
 
-    /// A whole number; `null` and an empty text are 0.
+    /// Returns an integer field. `null` and an empty string are 0.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn number(&self, field: &Field) -> Result<Option<u64>, Refusal> {
         let value = self.body.value(field);
         value.map(|value| field.number(value)).transpose()
     }
 
-    /// Whole numbers.
+    /// Returns a list of integers.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn numbers(&self, field: &Field) -> Result<Option<Vec<u64>>, Refusal> {
         self.field(field, Field::numbers)
     }
 
-    /// A boolean; `null` and an empty text are a no.
+    /// Returns a boolean field. `null` and an empty string are false.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn boolean(&self, field: &Field) -> Result<Option<bool>, Refusal> {
         let value = self.body.value(field);
         value.map(|value| field.boolean(value)).transpose()
     }
 
-    /// A duration. An empty text is no time at all.
+    /// Returns a duration field. An empty string is zero.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn duration(&self, field: &Field) -> Result<Option<Ttl>, Refusal> {
         self.field(field, Field::duration)
     }
 
-    /// Texts, none of them empty.
+    /// Returns a list of strings, omitting empty ones.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn texts(&self, field: &Field) -> Result<Option<Vec<String>>, Refusal> {
         self.field(field, Field::texts)
     }
 
-    /// Texts that may hold commas, none of them empty.
+    /// Returns a list of strings that may contain commas, omitting empty ones.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn statements(&self, field: &Field) -> Result<Option<Vec<String>>, Refusal> {
         self.field(field, Field::statements)
     }
 
-    /// IP addresses and networks.
+    /// Returns a list of IP addresses and CIDR blocks.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn networks(&self, field: &Field) -> Result<Option<Cidrs>, Refusal> {
         self.field(field, Field::networks)
     }
 
-    /// Named texts; `None` stands for a `null` among them, with which a patch takes an entry away.
+    /// Returns a map of strings. `None` represents `null`, which removes the entry in a patch.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn map(&self, field: &Field) -> Result<Option<BTreeMap<String, Option<String>>>, Refusal> {
         self.field(field, Field::entries)
     }
 
-    /// A JSON object, as it was written.
+    /// Returns the raw JSON of an object field.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn object(&self, field: &Field) -> Result<Option<&'a str>, Refusal> {
         self.field(field, Field::object)
     }
 
-    /// JSON objects, each as it was written.
+    /// Returns the raw JSON of each object in a list.
     ///
     /// # Errors
-    /// The field holds something else.
+    /// Fails if the value has the wrong type.
     pub fn objects(&self, field: &Field) -> Result<Option<Vec<&'a str>>, Refusal> {
         self.field(field, Field::objects)
     }

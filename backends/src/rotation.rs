@@ -1,5 +1,5 @@
-//! Passwords that backends change in other systems, after the call that asked for it or without one: which are due, and
-//! what came of an attempt. The active node makes the calls.
+//! Plans password rotations in external systems: finds the passwords that are due, and records the
+//! outcome of each attempt. The active node makes the external calls.
 
 use tenure_core::{
     random::Random,
@@ -16,18 +16,18 @@ use crate::{
     secrets::database,
 };
 
-/// Passwords that are due, in the order in which they are changed.
+/// Passwords that are due for rotation, in rotation order.
 pub struct DuePasswords {
-    /// Where they are changed, all through one connection.
+    /// The connection through which they are all rotated.
     pub server: PostgresServer,
-    /// Whose they are.
+    /// The connection and static roles that own the passwords.
     pub of: Vec<PasswordOf>,
 }
 
-/// The mounts that may have passwords to change.
+/// Returns the mounts that may have passwords to rotate.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn mounts_with_passwords(context: Context<'_>) -> Result<Vec<MountId>, Refusal> {
     let mounts = context.cache.mounts.of(context.view)?;
     let mounts = mounts.iter().flat_map(|mounts| mounts.iter());
@@ -35,10 +35,11 @@ pub fn mounts_with_passwords(context: Context<'_>) -> Result<Vec<MountId>, Refus
     Ok(mounts.filter(is_open).map(|mount| mount.id).collect())
 }
 
-/// Those that are due on one page of a mount's records, and where the next page begins; `None`: nowhere.
+/// Returns the due passwords in one page of a mount's records, and the cursor for the next page, if
+/// any.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub fn due_passwords(
     context: Context<'_>,
     mount: MountId,
@@ -48,10 +49,10 @@ pub fn due_passwords(
     due.unwrap_or_else(|| Ok((Vec::new(), None)))
 }
 
-/// Begins to change a password, if it is still due.
+/// Starts a password's rotation, if it is still due.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn begin_rotation(
     context: Context<'_>,
     of: &PasswordOf,
@@ -63,11 +64,11 @@ pub fn begin_rotation(
     begun.unwrap_or(Ok(None))
 }
 
-/// Takes note of what came of the attempt that began then; `None`: it is too late for that, and another attempt finds
-/// out, if there is still something to change.
+/// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
+/// is stale; a later attempt then resolves any pending rotation.
 ///
 /// # Errors
-/// The state can't be read or sealed.
+/// Fails if the state cannot be read or a record cannot be encrypted.
 pub fn finish_rotation(
     context: Context<'_>,
     (of, began): (&PasswordOf, UnixMillis),

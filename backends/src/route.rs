@@ -1,5 +1,5 @@
-//! From the path of a call to the endpoint that answers for it, and on to what that decides. Between the two
-//! steps whoever calls asks the caller's policies: nothing here grants anything.
+//! Routes a request to its endpoint, and runs the endpoint. The pipeline checks policies between
+//! these two steps; nothing here authorizes a request.
 
 use tenure_core::{
     mount::{MountError, UseSecrets, route},
@@ -20,12 +20,12 @@ use crate::{
     unsupported,
 };
 
-/// A call on a path of a mount.
+/// A request to a path under a mount.
 pub struct Target<'a> {
     action: UseSecrets,
     verb: Verb,
     data: &'a [u8],
-    /// The endpoint. That there is none is told to who may make the call.
+    /// The resolved endpoint. A routing error is revealed only to an authorized caller.
     found: Result<Found<'a>, Refusal>,
 }
 
@@ -35,27 +35,27 @@ struct Found<'a> {
     captures: Vec<Capture<'a>>,
 }
 
-/// What a call is to write, and its answer once that is committed.
+/// A request's writes, and the response to send once they are committed.
 pub struct Planned {
-    /// The writes; there may be none.
+    /// The writes, which may be empty.
     pub txn: Txn,
-    /// The answer.
+    /// The response.
     pub reply: Reply,
 }
 
-/// A permit is shown for a call that it isn't for.
+/// The permit was issued for a different request.
 const NOT_PERMITTED: Refusal = Refusal::new(
     ErrorKind::PermissionDenied,
     "PERMISSION_DENIED",
-    "permission denied: what was allowed is another call",
+    "permission denied: a different request was authorized",
 );
 
 impl<'a> Target<'a> {
-    /// Finds out where a path leads, and what a write does there: a creation is another right than an
-    /// update. `data` is the JSON text of an object, or nothing.
+    /// Resolves a path, and determines whether a write needs the `create` or `update` capability.
+    /// `data` is a JSON object, or empty.
     ///
     /// # Errors
-    /// The path is none, or the state can't be read.
+    /// Fails if the path is invalid or the state cannot be read.
     pub fn find(
         context: Context<'_>,
         caller: &Caller,
@@ -64,7 +64,7 @@ impl<'a> Target<'a> {
         data: &'a [u8],
     ) -> Result<Self, Refusal> {
         let mut target = Self::parse(path, verb, data)?;
-        // Who may not do it anyway doesn't learn what is mounted by how long it takes to follow the path.
+        // Skip routing for an unauthorized caller, so that timing does not reveal what is mounted.
         if !may_be_allowed(context, caller, target.repeated_actions())? {
             return Ok(target);
         }
@@ -73,14 +73,14 @@ impl<'a> Target<'a> {
             && let Ok(found) = &target.found
             && let Some(exists) = found.endpoint.exists
         {
-            // What can't be found out now is told by the run.
+            // If the check fails, the handler reports the error later.
             let exists = exists(&found.scope(context, Some(caller))).unwrap_or(true);
             target.action.operation = verb.operation(exists);
         }
         Ok(target)
     }
 
-    /// The same for a call that needs no token, such as a login; `None`: it needs one.
+    /// Resolves a path that needs no token, such as a login. Returns `None` if it needs one.
     pub fn find_unauthenticated(
         context: Context<'_>,
         path: &'a str,
@@ -102,7 +102,7 @@ impl<'a> Target<'a> {
         Ok(target)
     }
 
-    /// The target as far as the text of its path tells.
+    /// Parses the path without resolving it.
     fn parse(path: &'a str, verb: Verb, data: &'a [u8]) -> Result<Self, Refusal> {
         let path = Path::parse_logical(without_slash(path, verb));
         Ok(Self {
@@ -117,7 +117,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Finds out where its path leads.
+    /// Resolves the path to a mount and endpoint.
     fn follow(&mut self, context: Context<'_>, path: &'a str) {
         let text = without_slash(path, self.verb);
         self.found = Found::at(context, text, &self.action.path, self.verb);
@@ -130,21 +130,22 @@ impl<'a> Target<'a> {
         found.is_ok_and(|found| found.endpoint.caller == backend::Caller::Anybody)
     }
 
-    /// Whether any node answers what is written to this path.
+    /// Returns whether a standby can serve a write to this path.
     pub fn is_anywhere(context: Context<'_>, path: &str) -> bool {
         let target = Target::route(context, path, Verb::Write, &[]);
         target.is_ok_and(|target| target.found.is_ok_and(|found| found.endpoint.anywhere))
     }
 
-    /// The mount that answers for the path, if one does.
+    /// Returns the mount that serves the path, if any.
     pub fn mount(&self) -> Option<&MountRecord> {
         self.found.as_ref().ok().map(|found| &found.mount)
     }
 
-    /// The target that a permit is for. A write does there what was found when that was made.
+    /// Returns the target of a permit. A write keeps the operation, create or update, that the
+    /// permit was issued for.
     ///
     /// # Errors
-    /// The permit is for another call.
+    /// Fails if the permit is for a different request.
     pub fn permitted(
         permit: &Permit<'_, UseSecrets>,
         path: &'a str,
@@ -159,13 +160,13 @@ impl<'a> Target<'a> {
         Ok(target)
     }
 
-    /// What policies are asked.
+    /// Returns the action that policies must allow.
     pub fn action(&self) -> UseSecrets {
         self.action.clone()
     }
 
-    /// What policies are asked about a call that was carried out before: one of these must be granted. A
-    /// first write may have made what this one finds.
+    /// Returns the actions to check for a retried request; one must be allowed. The first attempt
+    /// may have created the resource that now exists.
     pub fn repeated_actions(&self) -> Vec<UseSecrets> {
         let operations = match self.verb {
             Verb::Write => vec![self.verb.operation(false), self.verb.operation(true)],
@@ -178,10 +179,11 @@ impl<'a> Target<'a> {
         operations.into_iter().map(action).collect()
     }
 
-    /// Plans a call that its caller may make. Pure but for randomness; may be called again.
+    /// Plans an authorized request. Pure except for randomness, and safe to call again.
     ///
     /// # Errors
-    /// The refusal that the caller sees, unless `answers` have an open question.
+    /// Returns the error for the caller, which must be ignored if `calls` has a pending external
+    /// call.
     pub fn run(
         &self,
         permit: &Permit<'_, UseSecrets>,
@@ -196,10 +198,10 @@ impl<'a> Target<'a> {
         self.plan(permit.context(), caller, page, random, answers)
     }
 
-    /// Plans a call that needs no token.
+    /// Plans a request that needs no token.
     ///
     /// # Errors
-    /// As [`Self::run`]; or it needs one.
+    /// See [`Self::run`]. Also fails if the endpoint requires a token.
     pub fn run_unauthenticated(
         &self,
         context: Context<'_>,
@@ -215,7 +217,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// The refusal of a login as its auth method has it, which is the same whatever was wrong.
+    /// Replaces an invalid credentials error with the auth method's uniform login error.
     pub fn worded(&self, refusal: impl Into<Refusal>) -> Refusal {
         let (refusal, logins) = (refusal.into(), self.mount().and_then(Logins::of));
         match logins {
@@ -258,7 +260,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// A folder that is listed may be written with a slash at its end.
+/// Strips the optional trailing slash from a list path.
 fn without_slash(path: &str, verb: Verb) -> &str {
     match path.strip_suffix('/') {
         Some(folder) if verb.is_list() => folder,
@@ -266,11 +268,12 @@ fn without_slash(path: &str, verb: Verb) -> &str {
     }
 }
 
-/// What the auth method that made a token says of it now, when it is renewed; `None`: there is no such method
-/// any more.
+/// Revalidates a login when its token is renewed, and returns the token's current settings. Returns
+/// `None` if the auth method no longer exists.
 ///
 /// # Errors
-/// It has nothing to say for that user any more; unless `answers` have an open question.
+/// Fails if the auth method no longer accepts the user. The error must be ignored if `calls` has a
+/// pending external call.
 pub fn judge_login(
     context: Context<'_>,
     login: &LoginRecord,
@@ -301,7 +304,7 @@ pub fn judge_login(
     Ok(Some(said.terms))
 }
 
-/// What rules on parameters judge: the data as its endpoint takes it.
+/// Provides the parameters that policy constraints check, as the endpoint interprets them.
 impl RequestParameters for Target<'_> {
     fn parameters(&self) -> Parameters<'_> {
         let declared = self.found.as_ref().map(|found| found.endpoint.fields);

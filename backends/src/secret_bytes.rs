@@ -1,8 +1,8 @@
-//! Bytes in records that are secret.
+//! A wrapper for secret bytes in records.
 
 use zeroize::Zeroize;
 
-/// Secret bytes in records: overwritten when they are dropped, shown nowhere.
+/// Secret bytes in a record. They are zeroized on drop and never printed.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(crate) struct SecretBytes {
@@ -15,17 +15,17 @@ impl SecretBytes {
         Self { bytes }
     }
 
-    /// The only way out.
+    /// Returns the secret bytes.
     pub fn expose(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// To work in place.
+    /// Returns the secret bytes for in-place modification.
     pub fn expose_mut(&mut self) -> &mut [u8] {
         &mut self.bytes
     }
 
-    /// Keeps the first bytes alone.
+    /// Shortens the value to `length` bytes.
     pub fn truncate(&mut self, length: usize) {
         self.bytes.truncate(length);
     }

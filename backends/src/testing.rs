@@ -1,4 +1,4 @@
-//! A cluster in miniature for the tests of backends: calls go the way that the pipeline sends them.
+//! An in-memory cluster for backend tests. Requests follow the same steps as in the pipeline.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
@@ -29,28 +29,28 @@ use crate::{
     secrets::kv::{V1, V2},
 };
 
-/// What tokens other than root may here, beside `default`.
+/// The policy that test tokens other than root have, in addition to `default`.
 const MAKER: &str = r#"path "auth/token/create" { capabilities = ["update"] }"#;
 
-/// What is asked of a path.
+/// An operation on a path.
 #[derive(Clone, Copy)]
 pub enum TestRequest<'a> {
-    /// Read, with parameters.
+    /// Reads, with the given parameters.
     Read(&'a [u8]),
-    /// Write this.
+    /// Writes the given data.
     Write(&'a [u8]),
-    /// Merge this into what is there.
+    /// Merges the given data into the resource.
     Patch(&'a [u8]),
-    /// List the names, from after this token on, at most so many rows.
+    /// Lists names, with a page token and a page size.
     List(&'a str, usize),
-    /// The same for the paths in all folders below.
+    /// Lists paths recursively, with a page token and a page size.
     Scan(&'a str, usize),
-    /// Delete.
+    /// Deletes the resource.
     Delete,
 }
 
 impl<'a> TestRequest<'a> {
-    /// Asks for this on any path.
+    /// Creates a request for the given verb.
     pub fn of(verb: Verb, data: &'a [u8]) -> Self {
         match verb {
             Verb::Read => Self::Read(data),
@@ -74,7 +74,7 @@ impl<'a> TestRequest<'a> {
     }
 }
 
-/// route → authorize → plan, as the pipeline does it, for what asks nothing.
+/// Routes, authorizes and plans a request that makes no external calls.
 pub fn plan(
     context: Context<'_>,
     caller: &Caller,
@@ -113,19 +113,19 @@ pub struct TestCluster {
     pub random: TestRandom,
     pub root: TokenId,
     pub failed_logins: Arc<FailedLogins>,
-    /// Where calls come from.
+    /// The client address of requests.
     pub remote: Option<IpAddr>,
-    /// What databases answer.
+    /// The result of every database call.
     pub database: PostgresAnswer,
-    /// Status and body of what other systems answer; `None`: they are away.
+    /// The mock for HTTPS calls.
     pub other_system: OtherSystem,
-    /// Of the pod that the node runs in.
+    /// The service account of the node's pod.
     pub service_account: Option<ServiceAccount>,
-    /// What AWS answers.
+    /// The mock for AWS calls.
     pub aws: Box<dyn Fn(&AwsCall) -> AwsAnswer>,
 }
 
-/// Another system, as a test plays it.
+/// A mock HTTPS server. Returns a status and body, or `None` if it is unreachable.
 pub type OtherSystem = Box<dyn Fn(&HttpsRequest) -> Option<(u16, Value)>>;
 
 impl TestCluster {
@@ -146,7 +146,7 @@ impl TestCluster {
             database: PostgresAnswer::Done,
             other_system: Box::new(|_| None),
             service_account: None,
-            aws: Box::new(|_| AwsAnswer::Unreachable("nobody is there".to_owned())),
+            aws: Box::new(|_| AwsAnswer::Unreachable("connection refused".to_owned())),
         };
         world.write_policy("maker", MAKER);
         let root = world.commit(|context, random| token::create_root(context, None, random));
@@ -154,7 +154,7 @@ impl TestCluster {
         world
     }
 
-    /// With kv of this version at "kv".
+    /// Creates a cluster with the given kv version mounted at `kv`.
     pub fn with_kv(seed: u64, version: u32) -> Self {
         let mut world = Self::new(seed);
         world.mount("kv", [&V1, &V2][version as usize - 1]);
@@ -214,7 +214,7 @@ impl TestCluster {
         .unwrap();
     }
 
-    /// Makes the mount at this path one of kv version 2.
+    /// Upgrades the kv mount at this path to version 2.
     pub fn upgrade(&mut self, at: &str) {
         let (root, at) = (self.root.clone(), Path::parse(at).unwrap());
         self.commit(|context, random| {
@@ -241,7 +241,8 @@ impl TestCluster {
         })
     }
 
-    /// Runs it again with each answer that it asks for, counts a login, and locks a user.
+    /// Plans and commits a request, executing its external calls. Also counts failed logins and
+    /// locks users.
     pub fn answering<T>(
         &mut self,
         run: impl Fn(Context<'_>, &mut dyn Random, &Answers) -> Result<Plan<T>, Refusal>,
@@ -292,7 +293,7 @@ impl TestCluster {
         }
     }
 
-    /// Does what the backend does at this mount by itself.
+    /// Runs the mount's periodic task to completion.
     pub fn run_periodic(&mut self, at: &str) {
         let mounts = self.rows::<Mounts>();
         let mut mounts = mounts.iter().flat_map(|row| row.value.iter());
@@ -317,7 +318,7 @@ impl TestCluster {
         }
     }
 
-    /// Logs in.
+    /// Logs in and returns the new token.
     pub fn log_in(&mut self, path: &str, data: Value) -> Result<CreatedToken, Refusal> {
         let data = data.to_string();
         self.answering(|context, random, answers| {
@@ -340,7 +341,7 @@ impl TestCluster {
         })
     }
 
-    /// Renews a token by itself.
+    /// Renews a token as `renew-self` does.
     pub fn renew(&mut self, token: &TokenId) -> Result<Renewed, Refusal> {
         self.answering(|context, random, answers| {
             let caller = identify(context, token)?;
@@ -376,7 +377,7 @@ impl TestCluster {
         self.ask(path, TestRequest::Read(parameters.as_bytes()))
     }
 
-    /// What is read; deleted versions count as an answer, too.
+    /// Returns the data of a read, including that of a deleted version.
     pub fn read(&mut self, path: &str) -> Result<Value, Refusal> {
         self.read_with(path, json!({})).map(shown)
     }
@@ -385,12 +386,12 @@ impl TestCluster {
         self.ask(path, TestRequest::Delete).map(drop)
     }
 
-    /// All names, over pages of two, sorted.
+    /// Returns all names, sorted, fetching two per page.
     pub fn list(&mut self, path: &str) -> Result<Vec<String>, Refusal> {
         self.pages(path, |after| TestRequest::List(after, 2))
     }
 
-    /// The same for the secrets of all levels.
+    /// Like `list`, but recursive.
     pub fn scan(&mut self, path: &str) -> Result<Vec<String>, Refusal> {
         self.pages(path, |after| TestRequest::Scan(after, 2))
     }
@@ -413,7 +414,7 @@ impl TestCluster {
         Ok(names)
     }
 
-    /// Whether a write there is an update for policies.
+    /// Returns whether a write to the path needs the `update` capability.
     pub fn exists(&mut self, path: &str) -> bool {
         let root = self.root.clone();
         let operation = self.commit(|context, _| {
@@ -427,7 +428,7 @@ impl TestCluster {
         operation.unwrap() == Operation::Update
     }
 
-    /// A token with the policies `default` and `maker`.
+    /// Creates a token with the policies `default` and `maker`.
     pub fn child(&mut self) -> TokenId {
         let root = self.root.clone();
         self.commit(|context, random| {

@@ -1,5 +1,5 @@
-//! What holds for every backend, whoever writes it: one suite over the tables of all of them. It sees their
-//! rules; through a standby, with a sealed node and over gRPC and HTTP the server's tests go.
+//! Tests that run against the endpoint tables of all backends. They cover backend logic only; the
+//! server's tests cover standbys, sealed nodes, gRPC and HTTP.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::{
     testing::*,
 };
 
-/// Stands in every value that a test sends: no refusal may repeat it.
+/// A marker in every value that a test sends. No error may echo it.
 const CANARY: &str = "canary-5e1f";
 const VERBS: [Verb; 6] = [
     Verb::Read,
@@ -31,7 +31,7 @@ const VERBS: [Verb; 6] = [
     Verb::Delete,
 ];
 
-/// A cluster with this backend, and the path of its mount.
+/// Returns a cluster with the backend mounted, and the mount path.
 fn with(backend: &'static Backend) -> (TestCluster, String) {
     let mut world = TestCluster::new(1);
     let at = match backend.kind {
@@ -44,7 +44,7 @@ fn with(backend: &'static Backend) -> (TestCluster, String) {
     (world, at)
 }
 
-/// Every endpoint that needs a token, with a path that leads to it.
+/// Calls `check` for every endpoint that requires a token, with a matching path.
 fn each(mut check: impl FnMut(&mut TestCluster, &'static Endpoint, &str)) {
     for backend in ALL {
         for endpoint in backend.endpoints {
@@ -70,7 +70,7 @@ fn takes_data(verb: Verb) -> bool {
     matches!(verb, Verb::Read | Verb::Write | Verb::Patch)
 }
 
-/// A value that the field takes.
+/// Returns a valid value for the field.
 fn good(field: &Field) -> Value {
     match field.kind {
         FieldKind::Text => json!(CANARY),
@@ -86,7 +86,7 @@ fn good(field: &Field) -> Value {
     }
 }
 
-/// Values that it doesn't take.
+/// Returns invalid values for the field.
 fn bad(field: &Field) -> Vec<Value> {
     match field.kind {
         FieldKind::Text | FieldKind::Texts | FieldKind::Statements => {
@@ -98,7 +98,7 @@ fn bad(field: &Field) -> Vec<Value> {
     }
 }
 
-/// What the endpoint takes, but for the field of this name.
+/// Returns valid data for all of the endpoint's fields except `left_out`.
 fn data_without(endpoint: &Endpoint, left_out: &str) -> Value {
     let fields = endpoint.fields.iter();
     let fields = fields.filter(|field| field.name != left_out);
@@ -109,7 +109,7 @@ fn data_without(endpoint: &Endpoint, left_out: &str) -> Value {
     )
 }
 
-/// Reason and text of a refusal, if it was one.
+/// The reason and message of an error, or `None` on success.
 type Refused = Option<(&'static str, String)>;
 
 fn ask(world: &mut TestCluster, token: &TokenId, path: &str, verb: Verb, data: &Value) -> Refused {
@@ -139,7 +139,7 @@ fn tables_are_well_formed() {
             is_sentence(endpoint.help);
             assert!(
                 all.insert((path, endpoint.verb.name())),
-                "{name} {path}: twice"
+                "{name} {path}: duplicate endpoint"
             );
             let parts: Vec<_> = path.split('/').collect();
             let rest = parts.iter().position(|part| part.ends_with("...}"));
@@ -147,7 +147,7 @@ fn tables_are_well_formed() {
             if !takes_data(endpoint.verb) {
                 assert!(
                     endpoint.fields.is_empty(),
-                    "{name} {path}: it is sent nothing"
+                    "{name} {path}: this verb takes no fields"
                 );
             }
             let names: BTreeSet<_> = endpoint.fields.iter().map(|field| field.name).collect();
@@ -170,7 +170,7 @@ fn tables_are_well_formed() {
         assert_eq!(
             paths.len(),
             count,
-            "{name}: what is done to a path stands together"
+            "{name}: endpoints with the same path must be adjacent"
         );
         for path in paths {
             assert!(backend.help_text().contains(path));
@@ -256,7 +256,7 @@ fn a_field_that_is_missing_or_wrong_is_refused_by_its_name() {
         let root = world.root.clone();
         let mut refused = |field: &Field, data: &Value| {
             let refused = ask(world, &root, path, endpoint.verb, data);
-            let (reason, text) = refused.unwrap_or_else(|| panic!("{path}: {} passed", field.name));
+            let (reason, text) = refused.unwrap_or_else(|| panic!("{path}: {} was accepted", field.name));
             assert_eq!(reason, "INVALID_ARGUMENT", "{path}: {text}");
             let name = match field.kind {
                 FieldKind::Others => "data",
@@ -277,8 +277,8 @@ fn a_field_that_is_missing_or_wrong_is_refused_by_its_name() {
     });
 }
 
-/// What an endpoint for everybody takes proves nothing here: it is refused, without a word of what was sent, and
-/// nothing is written.
+/// An unauthenticated endpoint rejects made-up credentials without echoing them, and writes
+/// nothing.
 #[test]
 fn who_proves_nothing_gets_nothing() {
     for backend in ALL {
@@ -306,12 +306,12 @@ fn who_proves_nothing_gets_nothing() {
                     assert!(shown.starts_with(field.name), "{path}: {shown}");
                 }
             }
-            assert!(*world.store.records() == before, "{path} has written");
+            assert!(*world.store.records() == before, "{path} modified the store");
         }
     }
 }
 
-/// What isn't JSON, no object, or too much of one, is acted on nowhere.
+/// Every endpoint rejects a body that is invalid JSON, not an object, or beyond the limits.
 #[test]
 fn what_can_not_be_read_is_refused() {
     let deep = format!("{{\"a\":{}{}}}", "[".repeat(70), "]".repeat(70));
@@ -351,18 +351,18 @@ fn unmounting_leaves_nothing() {
         };
         for endpoint in backend.endpoints {
             if endpoint.verb == Verb::Write {
-                // Its fields exclude each other.
+                // The totp fields are mutually exclusive.
                 let usual = match backend.name {
                     "totp" => json!({"key": "GEZDGNBV"}),
                     _ => data_without(endpoint, "options"),
                 };
-                // Not every field takes any text.
+                // Some fields reject arbitrary strings, so also try an empty body.
                 for data in [usual, json!({})] {
                     ask(&mut world, &root, &path(&at, endpoint), Verb::Write, &data);
                 }
             }
         }
-        assert!(rows(&world) > 0, "{}: it proves nothing", backend.name);
+        assert!(rows(&world) > 0, "{}: no rows were written, so the test is vacuous", backend.name);
         let at = Path::parse(&at).unwrap();
         let unmount = world.commit(|context, random| {
             let caller = identify(context, &root)?;
@@ -414,7 +414,7 @@ fn a_permit_is_good_for_its_own_call_alone() {
     assert!(world.exists("kv/a") && !world.exists("kv/b"));
 }
 
-/// Who may only create is told what came of its own write, which is there by now.
+/// A caller with only `create` may retry its own write, although the resource now exists.
 #[test]
 fn a_repeated_write_is_judged_as_its_first_try() {
     let mut world = TestCluster::with_kv(1, 1);

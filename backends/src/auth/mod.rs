@@ -1,4 +1,4 @@
-//! Auth methods: each finds out who somebody is, and says what their token is to be.
+//! Auth methods. Each authenticates a user and determines the settings of their token.
 
 pub mod approle;
 pub mod aws;

@@ -1,5 +1,5 @@
-//! What the tokens of a user or a role are to be: the fields `token_…`, which all auth methods have. Their
-//! records embed [`TokenFields`].
+//! The `token_*` fields that all auth methods share. They configure the tokens of a user or role,
+//! whose record embeds [`TokenFields`].
 
 use std::num::NonZeroU32;
 
@@ -21,94 +21,99 @@ const SERVICE: &str = "service";
 const BATCH: &str = "batch";
 const DEFAULT: &str = "default";
 
-/// How long a token lives, by itself.
+/// The `token_ttl` field.
 pub const TTL: Field = Field::new(
     "token_ttl",
     FieldKind::Duration,
-    "How long a token lives; 0: as long as the auth method says.",
+    "Initial TTL of issued tokens. If 0, the mount's default TTL applies.",
 );
-/// How long it lives at most, by itself.
+/// The `token_max_ttl` field.
 pub const MAX_TTL: Field = Field::new(
     "token_max_ttl",
     FieldKind::Duration,
-    "How long it lives at most, renewals included; 0: as long as the auth method says.",
+    "Maximum lifetime of issued tokens, including renewals. If 0, the mount's maximum TTL \
+     applies.",
 );
 const EXPLICIT_MAX_TTL: Field = Field::new(
     "token_explicit_max_ttl",
     FieldKind::Duration,
-    "The same for periodic tokens, too; 0: none.",
+    "Hard limit on the lifetime of issued tokens, which also applies to periodic tokens. If \
+     0, there is none.",
 );
-/// The period, by itself. The second name is the old one.
+/// The `token_period` field and its deprecated name.
 pub const PERIODS: [Field; 2] = [
     Field::new(
         "token_period",
         FieldKind::Duration,
-        "Makes tokens periodic: each renewal gives them this long.",
+        "Period of issued tokens. If set, tokens are periodic, and each renewal resets \
+         their TTL to this value.",
     ),
     Field::new(
         "period",
         FieldKind::Duration,
-        "What token_period was called before.",
+        "Deprecated name of token_period.",
     ),
 ];
 const NO_DEFAULT_POLICY: Field = Field::new(
     "token_no_default_policy",
     FieldKind::Bool,
-    "Whether tokens go without the policy \"default\".",
+    "If true, issued tokens do not get the \"default\" policy.",
 );
-/// How often a token can be used, by itself.
+/// The `token_num_uses` field.
 pub const NUM_USES: Field = Field::new(
     "token_num_uses",
     FieldKind::Number,
-    "How often a token can be used; 0: without limit.",
+    "Maximum number of times that a token can be used. If 0, uses are unlimited.",
 );
 const TYPE: Field = Field::new(
     "token_type",
     FieldKind::Choice(&[DEFAULT, SERVICE, BATCH, "default-service", "default-batch"]),
-    "Kind of the tokens: \"service\", \"batch\", or \"default\": as the auth method says.",
+    "Type of issued tokens: \"service\", \"batch\", or \"default\" for the mount's setting.",
 );
-/// Where it can be used, by itself.
+/// The `token_bound_cidrs` field.
 pub const BOUND_CIDRS: Field = Field::new(
     "token_bound_cidrs",
     FieldKind::Networks,
-    "Networks that one can log in from, and that tokens can be used from; none: all.",
+    "CIDR blocks from which clients can log in and use their tokens. If empty, any address \
+     is allowed.",
 );
 
-// Old names, which count where the new ones aren't there.
+// Deprecated names, which apply only if the current name is absent.
 const OLD_TTL: Field = Field::new(
     "ttl",
     FieldKind::Duration,
-    "What token_ttl was called before.",
+    "Deprecated name of token_ttl.",
 );
 const OLD_MAX_TTL: Field = Field::new(
     "max_ttl",
     FieldKind::Duration,
-    "What token_max_ttl was called before.",
+    "Deprecated name of token_max_ttl.",
 );
 const OLD_BOUND_CIDRS: Field = Field::new(
     "bound_cidrs",
     FieldKind::Networks,
-    "What token_bound_cidrs was called before.",
+    "Deprecated name of token_bound_cidrs.",
 );
 
-/// The old name of the uses, which not all methods had: [`TokenFields::change_uses`] reads it.
+/// The deprecated name of `token_num_uses`, which only some auth methods accept. Read it with
+/// [`TokenFields::update_num_uses`].
 pub const OLD_NUM_USES: Field = Field::new(
     "num_uses",
     FieldKind::Number,
-    "What token_num_uses was called before.",
+    "Deprecated name of token_num_uses.",
 );
 
-/// The policies, by themselves. The second name is the old one, too.
+/// The `token_policies` field and its deprecated name.
 pub const POLICIES: [Field; 2] = [
     Field::new(
         "token_policies",
         FieldKind::Texts,
-        "Policies of the tokens.",
+        "Policies to attach to issued tokens.",
     ),
     Field::new(
         "policies",
         FieldKind::Texts,
-        "What token_policies was called before.",
+        "Deprecated name of token_policies.",
     ),
 ];
 
@@ -124,7 +129,7 @@ pub const STRICTLY_BIND_IP: Unsupported = Unsupported::rejected(
 )
 .with_default("false");
 
-/// How many fields describe tokens.
+/// The number of token fields.
 pub const COUNT: usize = 14;
 
 const FIELDS: [Field; COUNT] = [
@@ -144,7 +149,7 @@ const FIELDS: [Field; COUNT] = [
     OLD_BOUND_CIDRS,
 ];
 
-/// All of these fields behind the endpoint's own ones; `N` is how many there are together.
+/// Returns the endpoint's own fields followed by the token fields. `N` must be the total count.
 pub const fn behind<const N: usize>(own: &[Field]) -> [Field; N] {
     assert!(N == own.len() + FIELDS.len());
     let (mut all, mut at) = ([TTL; N], 0);
@@ -158,15 +163,15 @@ pub const fn behind<const N: usize>(own: &[Field]) -> [Field; N] {
     all
 }
 
-/// The names of policies that a login may give.
+/// Validates and normalizes the names of policies for login tokens.
 ///
 /// # Errors
-/// One has no name that a policy can have, or it is root.
+/// Fails if a name is invalid or is `root`.
 pub fn policies_of_logins(field: &Field, names: &[String]) -> Result<Vec<String>, Refusal> {
     let policies = PolicySet::parse(names.iter().map(String::as_str));
     let policies = policies.map_err(|error| Refusal::argument(field.name, error))?;
     match policies.is_root() {
-        true => Err(Refusal::argument(field.name, "a login gives no root token")),
+        true => Err(Refusal::argument(field.name, "auth methods cannot issue root tokens")),
         false => Ok(policies
             .iter()
             .map(|name| name.as_str().to_owned())
@@ -174,7 +179,7 @@ pub fn policies_of_logins(field: &Field, names: &[String]) -> Result<Vec<String>
     }
 }
 
-/// What was said in these fields. A time of 0 says nothing.
+/// The stored values of the token fields. A duration of 0 means unset.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TokenFields {
     #[prost(uint64, tag = "1")]
@@ -191,7 +196,7 @@ pub struct TokenFields {
     no_default_policy: bool,
     #[prost(uint32, tag = "7")]
     num_uses: u32,
-    /// Empty: as the mount says.
+    /// If empty, the mount's setting applies.
     #[prost(string, tag = "8")]
     token_type: String,
     #[prost(string, repeated, tag = "9")]
@@ -199,12 +204,12 @@ pub struct TokenFields {
 }
 
 impl TokenFields {
-    /// Takes over what a request holds; the rest stays.
+    /// Updates the fields that the request contains. Omitted fields keep their values.
     ///
     /// # Errors
-    /// A field is wrong, or two don't go together.
+    /// Fails if a field is invalid or two fields conflict.
     pub fn change(&mut self, request: &Request<'_>) -> Result<(), Refusal> {
-        // What comes later counts.
+        // Later fields take precedence, so deprecated names come first.
         for (fields, kept) in [
             (&[OLD_TTL, TTL][..], &mut self.ttl_s),
             (&[OLD_MAX_TTL, MAX_TTL], &mut self.max_ttl_s),
@@ -222,7 +227,8 @@ impl TokenFields {
         }
         self.change_uses(request, &NUM_USES)?;
         if let Some(kind) = request.text(&TYPE)? {
-            // There is nothing else that a login could ask for.
+            // A login cannot request a type, so `default-service` and `default-batch` are the same
+            // as `service` and `batch`.
             let kind = kind.strip_prefix("default-").unwrap_or(&kind);
             self.token_type = match kind == DEFAULT {
                 true => String::new(),
@@ -238,23 +244,23 @@ impl TokenFields {
         self.check()
     }
 
-    /// Takes over the number of uses by one of its names. The old one is to be read before [`Self::change`], because
-    /// the new one counts more.
+    /// Updates the use limit from `field`. Read the deprecated name before calling
+    /// [`Self::update`], so that the current name takes precedence.
     ///
     /// # Errors
-    /// It is wrong.
+    /// Fails if the value is invalid.
     pub fn change_uses(&mut self, request: &Request<'_>, field: &Field) -> Result<(), Refusal> {
         if let Some(uses) = request.number(field)? {
             let uses = u32::try_from(uses);
-            self.num_uses = uses.map_err(|_| Refusal::argument(field.name, "too many"))?;
+            self.num_uses = uses.map_err(|_| Refusal::argument(field.name, "is too large"))?;
         }
         Ok(())
     }
 
-    /// Takes over the policies alone.
+    /// Updates only the policies.
     ///
     /// # Errors
-    /// One has no name that a policy can have, or it is root.
+    /// Fails if a name is invalid or is `root`.
     pub fn change_policies(&mut self, request: &Request<'_>) -> Result<(), Refusal> {
         for field in &POLICIES {
             let Some(names) = request.texts(field)? else {
@@ -269,23 +275,23 @@ impl TokenFields {
     fn check(&self) -> Result<(), Refusal> {
         let (field, problem) = match self {
             _ if self.max_ttl_s > 0 && self.ttl_s > self.max_ttl_s => {
-                (TTL, "longer than token_max_ttl")
+                (TTL, "must not exceed token_max_ttl")
             }
             _ if self.token_type == BATCH && self.period_s > 0 => {
-                (TYPE, "a batch token can't be periodic")
+                (TYPE, "batch tokens cannot be periodic")
             }
             _ if self.token_type == BATCH && self.num_uses > 0 => {
-                (TYPE, "the uses of a batch token can't be limited")
+                (TYPE, "batch tokens cannot have a use limit")
             }
             _ => return Ok(()),
         };
         Err(Refusal::argument(field.name, problem))
     }
 
-    /// What a token is to be.
+    /// Returns the settings for a new token.
     ///
     /// # Errors
-    /// The record is of a newer version.
+    /// Fails if the record holds a value that this version does not recognize.
     pub fn terms(&self) -> Result<TokenParams, Refusal> {
         let unknown = || ReadError::Malformed {
             table: BackendRows::NAME,
@@ -315,7 +321,7 @@ impl TokenFields {
         })
     }
 
-    /// The fields, as a read shows them.
+    /// Returns the fields as they appear in a read response.
     pub fn shown(&self) -> Value {
         json!({
             "token_bound_cidrs": self.bound_cidrs,

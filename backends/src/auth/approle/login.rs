@@ -1,5 +1,5 @@
-//! Logins and renewals. Whoever proves nothing learns nothing: neither the answer nor the work tells whether there is such
-//! a role, or what was wrong with a secret id.
+//! AppRole login and renewal. Neither the response nor the work done for a failed login reveals
+//! whether the role exists or why the secret ID was rejected.
 
 use std::collections::BTreeMap;
 
@@ -20,26 +20,26 @@ use crate::{
     request::Request,
 };
 
-const ROLE_ID: Field = Field::new("role_id", FieldKind::Text, "The id of the role.")
+const ROLE_ID: Field = Field::new("role_id", FieldKind::Text, "Role ID of the role.")
     .required()
     .secret();
 const SECRET_ID: Field = Field::new(
     "secret_id",
     FieldKind::Text,
-    "One of its secret ids, unless the role takes none.",
+    "A secret ID of the role. Required unless bind_secret_id is false.",
 )
 .secret();
 
 pub(super) const FIELDS: [Field; 2] = [ROLE_ID, SECRET_ID];
 
-/// What there is to know when a token is renewed. It keeps the policies that it was given.
+/// The data stored with a token for renewal. The token keeps its original policies.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Renewal {
     #[prost(string, tag = "1")]
     role: String,
     #[prost(string, repeated, tag = "2")]
     policies: Vec<String>,
-    /// When the role was made: another one of its name renews nothing.
+    /// The role's creation time, so that a new role with the same name cannot renew the token.
     #[prost(uint64, tag = "3")]
     role_created_ms: u64,
 }
@@ -48,7 +48,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let role_id = request.text(&ROLE_ID)?.unwrap_or_default();
     let role_id = role_id.trim();
     if role_id.is_empty() {
-        return Err(Refusal::argument(ROLE_ID.name, "it is needed"));
+        return Err(Refusal::argument(ROLE_ID.name, "this field is required"));
     }
     let secret_id = request.secret(&SECRET_ID)?;
     let secret_id = secret_id.unwrap_or_else(|| Secret::new(String::new()));
@@ -64,7 +64,8 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let role = role.ok_or(TokenError::WrongCredentials)?;
     let known = known.filter(|_| !of.is_open);
     let mut terms = role.token.terms()?;
-    // Somebody may log in for another machine.
+    // A client may log in on behalf of another machine, so the token's CIDR blocks do not restrict
+    // the login.
     terms.given_anywhere = true;
     let bounds = role.bound_cidrs()?;
     let mut is_near = bounds.admit(request.context.remote);
@@ -72,7 +73,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     if let Some(known) = &known {
         let own = role::networks(&known.cidrs)?;
         let of_token = role::networks(&known.token_cidrs)?;
-        // The role may have been bound more closely since.
+        // The role's CIDR blocks may have been narrowed since the secret ID was created.
         is_near &= own.admit(request.context.remote)
             && role::is_within(&own, &bounds)
             && role::is_within(&of_token, &terms.bound_cidrs);
@@ -106,7 +107,8 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// Counts a use, in the transaction that makes the token: there are never more tokens than uses.
+/// Consumes one use of a secret ID. This shares the transaction that creates the token, so tokens
+/// never outnumber uses.
 fn spend(request: &mut Request<'_>, at: (&str, &str), mut known: SecretId) -> Result<(), Refusal> {
     match known.uses_left {
         0 => Ok(()),
@@ -119,7 +121,7 @@ fn spend(request: &mut Request<'_>, at: (&str, &str), mut known: SecretId) -> Re
     }
 }
 
-/// The role says anew how long tokens live.
+/// Renews a token with the role's current TTL settings.
 pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, Refusal> {
     let gone = || TokenError::from(Precondition::NoLogin);
     let renewal = Renewal::decode(renewal).map_err(|_| gone())?;

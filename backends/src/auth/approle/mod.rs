@@ -1,4 +1,5 @@
-//! approle: machines that log in by the id of a role and a secret id. Names of roles are the same in any case.
+//! The AppRole auth method: machines log in with a role ID and a secret ID. Role names are
+//! case-insensitive.
 
 mod login;
 mod part;
@@ -24,21 +25,23 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Auth,
     version: None,
     built_in: false,
-    help: "Gives tokens to machines that know the id of a role and one of its secret ids. A secret id can be bounded in \
-           uses, time and networks, and ends with its role. Of each the keyed digest alone is kept. After five wrong ones \
-           in a row the id of a role is locked for 15 minutes, unless `user_lockout_config` says otherwise.",
+    help: "Authenticates machines with a role ID and one of the role's secret IDs. A secret \
+         ID can be limited by uses, TTL and CIDR blocks, and is deleted with its role. Only \
+         a keyed hash of each secret ID is stored. After five consecutive failed logins, the \
+         role ID is locked for 15 minutes for all of its secret IDs; `user_lockout_config` \
+         changes this.",
     endpoints: &[
         Endpoint::new(
             Verb::List,
             "role",
             role::list,
-            "Lists the names of all roles.",
+            "List all roles.",
         ),
         Endpoint::new(
             Verb::Read,
             "role/{role_name}",
             role::read,
-            "Reads a role, but for its id.",
+            "Read a role, without its role ID.",
         ),
         Endpoint {
             fields: &token_fields::behind::<{ role::FIELDS.len() + token_fields::COUNT }>(
@@ -50,14 +53,14 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{role_name}",
                 role::write,
-                "Makes a role, or changes what is given.",
+                "Create or update a role. Omitted fields keep their values.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "role/{role_name}",
             role::delete,
-            "Deletes a role with all of its secret ids. Its tokens can't be renewed any more.",
+            "Delete a role and all of its secret IDs. Its tokens can no longer be renewed.",
         ),
         reads::<0>(),
         writes::<0>(),
@@ -92,7 +95,7 @@ pub static BACKEND: Backend = Backend {
         reads::<10>(),
         writes::<10>(),
         resets::<10>(),
-        // A role always has an id, and says once where its secret ids are.
+        // `role-id` cannot be reset, and `local-secret-ids` is fixed when the role is created.
         reads::<11>(),
         writes::<11>(),
         reads::<12>(),
@@ -100,7 +103,7 @@ pub static BACKEND: Backend = Backend {
             Verb::List,
             "role/{role_name}/secret-id",
             secret_id::list,
-            "Lists the accessors of a role's secret ids.",
+            "List the accessors of a role's secret IDs.",
         ),
         Endpoint {
             fields: &GIVEN,
@@ -108,7 +111,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{role_name}/secret-id",
                 secret_id::issue,
-                "Makes a secret id, which is shown this once.",
+                "Generate a secret ID. It cannot be retrieved again.",
             )
         },
         Endpoint {
@@ -117,7 +120,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{role_name}/custom-secret-id",
                 secret_id::take,
-                "Takes a secret id of the caller's choice.",
+                "Register a custom secret ID.",
             )
         },
         Endpoint {
@@ -126,7 +129,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{role_name}/secret-id/lookup",
                 secret_id::look_up,
-                "Reads what there is to know of a secret id.",
+                "Read the properties of a secret ID.",
             )
         },
         Endpoint {
@@ -135,7 +138,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{role_name}/secret-id/destroy",
                 secret_id::destroy,
-                "Ends a secret id.",
+                "Destroy a secret ID.",
             )
         },
         Endpoint {
@@ -144,7 +147,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{role_name}/secret-id-accessor/lookup",
                 secret_id::look_up_accessor,
-                "Reads what there is to know of the secret id with this accessor.",
+                "Read the properties of a secret ID by its accessor.",
             )
         },
         Endpoint {
@@ -153,19 +156,19 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{role_name}/secret-id-accessor/destroy",
                 secret_id::destroy_accessor,
-                "Ends the secret id with this accessor.",
+                "Destroy a secret ID by its accessor.",
             )
         },
         Endpoint::new(
             Verb::Write,
             "tidy/secret-id",
             secret_id::tidy,
-            "Clears away secret ids that have expired, as is done each minute without it.",
+            "Delete expired secret IDs. This also happens automatically every minute.",
         ),
         Endpoint {
             fields: &login::FIELDS,
             caller: Caller::Anybody,
-            ..Endpoint::new(Verb::Write, "login", login::log_in, "Gives a token.")
+            ..Endpoint::new(Verb::Write, "login", login::log_in, "Log in and receive a token.")
         },
     ],
     no_such_path: NO_SUCH_PATH,

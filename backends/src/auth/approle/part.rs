@@ -1,4 +1,4 @@
-//! The paths of a role that each read, change or reset one of its settings.
+//! The endpoints that read, update or reset a single setting of a role.
 
 use serde_json::json;
 use tenure_core::refusal::Refusal;
@@ -12,12 +12,12 @@ use crate::{
     request::Request,
 };
 
-/// A setting with a path of its own.
+/// A role setting that has its own path.
 struct Part {
     path: &'static str,
-    /// Its name, and the one that it had before. Read, it has the first one.
+    /// The field and its deprecated name, if any. A read returns the first.
     fields: &'static [Field],
-    /// What it is unless somebody says otherwise, as a request says it.
+    /// The request body that resets the setting to its default.
     default: &'static str,
 }
 
@@ -90,12 +90,12 @@ const PARTS: [Part; 13] = [
 ];
 
 pub(super) const fn read<const N: usize>() -> Endpoint {
-    let help = "Reads this setting of a role.";
+    let help = "Read this setting of a role.";
     Endpoint::new(Verb::Read, PARTS[N].path, run_read::<N>, help)
 }
 
 pub(super) const fn write<const N: usize>() -> Endpoint {
-    let help = "Changes this setting of a role.";
+    let help = "Update this setting of a role.";
     Endpoint {
         fields: PARTS[N].fields,
         ..Endpoint::new(Verb::Write, PARTS[N].path, run_write::<N>, help)
@@ -103,7 +103,7 @@ pub(super) const fn write<const N: usize>() -> Endpoint {
 }
 
 pub(super) const fn reset<const N: usize>() -> Endpoint {
-    let help = "Sets this setting of a role back to its default.";
+    let help = "Reset this setting of a role to its default.";
     Endpoint::new(Verb::Delete, PARTS[N].path, run_reset::<N>, help)
 }
 
@@ -122,7 +122,7 @@ fn run_write<const N: usize>(request: &mut Request<'_>) -> Result<Reply, Refusal
     let fields = PARTS[N].fields;
     let is_said = |field| request.is_given(field) && !request.is_null(field);
     if !fields.iter().any(is_said) {
-        return Err(Refusal::argument(fields[0].name, "it is needed"));
+        return Err(Refusal::argument(fields[0].name, "this field is required"));
     }
     let body = request.body.only(fields);
     match change(request, &body)? {
@@ -136,7 +136,7 @@ fn run_reset<const N: usize>(request: &mut Request<'_>) -> Result<Reply, Refusal
     Ok(Reply::default())
 }
 
-/// Changes a role as this body says; false: there is none.
+/// Updates the role from `body`. Returns false if the role does not exist.
 fn change(request: &mut Request<'_>, body: &Body<'_>) -> Result<bool, Refusal> {
     let (name, found) = (role::name(request), role::find(request)?);
     let Some(mut role) = found else {

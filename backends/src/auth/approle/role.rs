@@ -1,4 +1,4 @@
-//! Roles: what it takes to log in, and what the tokens are to be.
+//! AppRole roles: login constraints and token settings.
 
 use serde_json::{Value, json};
 use tenure_core::{
@@ -24,43 +24,45 @@ use crate::{
 pub(super) const ROLE_ID: Field = Field::new(
     "role_id",
     FieldKind::Text,
-    "The id by which machines name the role when they log in. A random one is made for a new role.",
+    "Role ID that clients present to log in. Defaults to a random UUID for a new role.",
 )
 .secret();
 pub(super) const BIND_SECRET_ID: Field = Field::new(
     "bind_secret_id",
     FieldKind::Bool,
-    "Whether it takes a secret id to log in, as it does by default. Without one the role must be bound to networks.",
+    "Whether logins require a secret ID. Defaults to true. If false, the role must have \
+     bound CIDR blocks.",
 );
 pub(super) const BOUND_CIDRS: [Field; 2] = [
     Field::new(
         "secret_id_bound_cidrs",
         FieldKind::Networks,
-        "Networks that one can log in from; none: all.",
+        "CIDR blocks from which clients can log in. If empty, any address is allowed.",
     ),
     Field::new(
         "bound_cidr_list",
         FieldKind::Networks,
-        "What secret_id_bound_cidrs was called before.",
+        "Deprecated name of secret_id_bound_cidrs.",
     ),
 ];
 pub(super) const NUM_USES: Field = Field::new(
     "secret_id_num_uses",
     FieldKind::Number,
-    "How often each secret id can be used; 0: without limit.",
+    "Number of times that each secret ID can be used. If 0, uses are unlimited.",
 );
 pub(super) const TTL: Field = Field::new(
     "secret_id_ttl",
     FieldKind::Duration,
-    "How long each secret id is good; 0: until it is destroyed.",
+    "TTL of each secret ID. If 0, secret IDs do not expire.",
 );
 pub(super) const LOCAL_SECRET_IDS: Field = Field::new(
     "local_secret_ids",
     FieldKind::Bool,
-    "Kept for clients that set it when they make a role: there is one cluster, which has all secret ids.",
+    "Accepted for compatibility when a role is created. It has no effect, because all \
+     secret IDs are stored in the one cluster.",
 );
 
-/// What a role has beside what its tokens are to be.
+/// A role's fields, other than the token fields.
 pub(super) const FIELDS: [Field; 7] = [
     ROLE_ID,
     BIND_SECRET_ID,
@@ -73,13 +75,13 @@ pub(super) const FIELDS: [Field; 7] = [
 
 const KEY_BYTES: usize = 32;
 
-/// A role.
+/// A stored role.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Role {
     #[prost(string, tag = "1")]
     pub role_id: String,
-    /// The key of the digests of its secret ids.
+    /// The HMAC key for the role's secret IDs.
     #[prost(message, required, tag = "2")]
     pub key: SecretBytes,
     #[prost(bool, tag = "3")]
@@ -102,7 +104,7 @@ impl Record for Role {
     const KIND: u8 = 0;
 }
 
-/// Where the id of a role leads to: as little as a login needs to judge a secret id.
+/// The index entry for a role ID. It holds only what a login needs to verify a secret ID.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct RoleId {
@@ -110,7 +112,7 @@ pub(super) struct RoleId {
     pub role: String,
     #[prost(message, required, tag = "2")]
     pub key: SecretBytes,
-    /// Whether it takes none.
+    /// Whether the role allows logins without a secret ID.
     #[prost(bool, tag = "3")]
     pub is_open: bool,
 }
@@ -120,13 +122,13 @@ impl Record for RoleId {
 }
 
 impl RoleId {
-    /// The name of a record that leads to no role. No role has an empty id.
+    /// The name of a decoy entry that belongs to no role. Role IDs are never empty.
     const OF_NOBODY: &str = "";
-    /// No role has a control character in its id.
+    /// A name that is never stored. Role IDs contain no control characters.
     const NONE: &str = "\n";
 
-    /// Where an id leads to, and whether that is a role. Of two records that are looked for one is there in either case,
-    /// so that the time it takes doesn't tell which.
+    /// Returns the entry for a role ID, or the decoy, and whether the role exists. Either way, one
+    /// lookup hits and one misses, so timing does not reveal the result.
     pub fn find(scope: &Scope<'_>, role_id: &str) -> Result<(Self, bool), Refusal> {
         let found = scope.get::<Self>(role_id)?;
         let exists = found.is_some();
@@ -146,7 +148,7 @@ impl RoleId {
         }
     }
 
-    /// Sees to it that there is one of nobody, once there is one of somebody.
+    /// Stores the decoy entry, if it does not exist yet.
     fn hide(request: &mut Request<'_>) -> Result<(), Refusal> {
         match request.get::<Self>(Self::OF_NOBODY)? {
             Some(_) => Ok(()),
@@ -155,13 +157,14 @@ impl RoleId {
     }
 }
 
-/// Networks of a record.
+/// Parses the CIDR blocks of a record.
 pub(super) fn networks(texts: &[String]) -> Result<Cidrs, Refusal> {
     let networks = Cidrs::parse(texts.iter().map(String::as_str));
     networks.map_err(|error| Refusal::argument(BOUND_CIDRS[0].name, error))
 }
 
-/// Whether networks of a secret id lie within those of its role. Without any it has the role's.
+/// Returns whether a secret ID's CIDR blocks lie within its role's. An empty list inherits the
+/// role's blocks.
 pub(super) fn is_within(own: &Cidrs, of_role: &Cidrs) -> bool {
     own.is_empty() || of_role.cover(own)
 }
@@ -181,12 +184,12 @@ impl Role {
         }
     }
 
-    /// Where one can log in from.
+    /// Returns the CIDR blocks from which clients can log in.
     pub fn bound_cidrs(&self) -> Result<Cidrs, Refusal> {
         networks(&self.bound_cidrs)
     }
 
-    /// Takes over what a request holds; the rest stays.
+    /// Updates the fields that the request contains. Omitted fields keep their values.
     pub fn change(&mut self, request: &Request<'_>) -> Result<(), Refusal> {
         self.token.change(request)?;
         if let Some(id) = request.text(&ROLE_ID)? {
@@ -197,13 +200,13 @@ impl Role {
                 || !(1..=ENTITY_NAME_BYTES_MAX).contains(&self.role_id.len())
                 || self.role_id.chars().any(char::is_control))
         {
-            let problem = format!("1 to {ENTITY_NAME_BYTES_MAX} bytes, no control characters");
+            let problem = format!("must be 1 to {ENTITY_NAME_BYTES_MAX} bytes, without control characters");
             return Err(Refusal::argument(ROLE_ID.name, problem));
         }
         if let Some(bind) = request.boolean(&BIND_SECRET_ID)? {
             self.bind_secret_id = bind;
         }
-        // The new name counts where both are there.
+        // The current field name takes precedence over the deprecated one.
         for field in BOUND_CIDRS.iter().rev() {
             if let Some(networks) = request.networks(field)? {
                 self.bound_cidrs = networks.texts().collect();
@@ -218,7 +221,7 @@ impl Role {
         Ok(())
     }
 
-    /// All that it says.
+    /// Returns the role as it appears in a read response.
     pub fn shown(&self) -> Value {
         let mut shown = self.token.shown();
         for (field, value) in [
@@ -233,7 +236,7 @@ impl Role {
         shown
     }
 
-    /// Writes it, and what its id leads to. `before` is the id that it had.
+    /// Writes the role and its role ID entry. `old_role_id` is the role ID before the update.
     pub fn save(
         &self,
         request: &mut Request<'_>,
@@ -242,8 +245,8 @@ impl Role {
     ) -> Result<Reply, Refusal> {
         let is_bound = !self.bound_cidrs.is_empty() || !self.token.terms()?.bound_cidrs.is_empty();
         if !self.bind_secret_id && !is_bound {
-            let problem = "at least one constraint should be enabled on the role: without secret ids it must be \
-                           bound to networks";
+            let problem = "at least one constraint should be enabled on the role: a role without \
+                 secret IDs must have bound CIDR blocks";
             return Err(Refusal::argument(BIND_SECRET_ID.name, problem));
         }
         let other = request.get::<RoleId>(&self.role_id)?;
@@ -290,12 +293,12 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let (name, found) = (name(request), find(request)?);
     let local = request.boolean(&LOCAL_SECRET_IDS)?;
     if found.is_some() && local.is_some() {
-        let problem = "it can only be set when the role is made";
+        let problem = "can only be set when the role is created";
         return Err(Refusal::argument(LOCAL_SECRET_IDS.name, problem));
     }
     if name.len() > META_VALUE_BYTES_MAX {
-        // Each token says of which role it is.
-        return Err(Refusal::argument("role_name", "too long"));
+        // The role name must fit in token metadata.
+        return Err(Refusal::argument("role_name", "is too long"));
     }
     let before = found.as_ref().map(|role| role.role_id.clone());
     let mut role = found.unwrap_or_else(|| Role::new(request));
@@ -304,7 +307,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     role.save(request, &name, before.as_deref())
 }
 
-/// Its secret ids go in the same transaction, however many they are.
+/// Deletes a role and, in the same transaction, all of its secret IDs.
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = name(request);
     if let Some(role) = find(request)? {

@@ -1,5 +1,5 @@
-//! Secret ids. What is kept of one lies under its accessor, which is the digest of the secret id under a key of its role:
-//! so one row is found by either, and tells nobody what the secret id is.
+//! AppRole secret IDs. Each is stored under its accessor, which is its HMAC under the role's key.
+//! One row thus serves lookups by secret ID and by accessor, without revealing the secret ID.
 
 use std::collections::BTreeMap;
 
@@ -24,37 +24,40 @@ use crate::{
     request::Request,
 };
 
-const SECRET_ID: Field = Field::new("secret_id", FieldKind::Text, "The secret id.").secret();
+const SECRET_ID: Field = Field::new("secret_id", FieldKind::Text, "The secret ID.").secret();
 const METADATA: Field = Field::new(
     "metadata",
     FieldKind::Text,
-    "What there is to say of the secret id, and of the tokens that it gives: a text with a JSON object of texts, or \
-     key=value with commas in between.",
+    "Metadata for the secret ID and its tokens: a string that contains a JSON object of \
+     strings, or comma-separated key=value pairs.",
 );
 const CIDR_LIST: Field = Field::new(
     "cidr_list",
     FieldKind::Networks,
-    "Networks that the secret id can be used from, within those of the role; none: as the role says.",
+    "CIDR blocks from which the secret ID can be used. Must be a subset of the role's, \
+     which apply by default.",
 );
 const TOKEN_BOUND_CIDRS: Field = Field::new(
     "token_bound_cidrs",
     FieldKind::Networks,
-    "Networks that its tokens can be used from, within those of the role; none: as the role says.",
+    "CIDR blocks from which the secret ID's tokens can be used. Must be a subset of the \
+     role's, which apply by default.",
 );
 const NUM_USES: Field = Field::new(
     "num_uses",
     FieldKind::Number,
-    "How often the secret id can be used, at most as the role says, which counts unless this is given.",
+    "Number of times that the secret ID can be used. Defaults to the role's \
+     secret_id_num_uses, and cannot exceed it.",
 );
 const TTL: Field = Field::new(
     "ttl",
     FieldKind::Duration,
-    "How long the secret id is good, at most as the role says, which counts unless this is given.",
+    "TTL of the secret ID. Defaults to the role's secret_id_ttl, and cannot exceed it.",
 );
 
-/// Of a secret id that is made here.
+/// The fields for generating a secret ID.
 pub(super) const GIVEN: [Field; 5] = [METADATA, CIDR_LIST, TOKEN_BOUND_CIDRS, NUM_USES, TTL];
-/// Of one of the caller's choice.
+/// The fields for registering a custom secret ID.
 pub(super) const CHOSEN: [Field; 6] = [
     SECRET_ID.required(),
     METADATA,
@@ -63,23 +66,23 @@ pub(super) const CHOSEN: [Field; 6] = [
     NUM_USES,
     TTL,
 ];
-/// Of one that is there.
+/// The field that identifies an existing secret ID.
 pub(super) const KNOWN: [Field; 1] = [SECRET_ID.required()];
-/// The same by its accessor.
+/// The field that identifies a secret ID by its accessor.
 pub(super) const ACCESSOR: [Field; 1] = [Field::new(
     "secret_id_accessor",
     FieldKind::Text,
-    "The accessor of the secret id.",
+    "Accessor of the secret ID.",
 )
 .required()];
 
-/// What there is to know of a secret id. Its group is the role, its name there the accessor.
+/// A stored secret ID. Its group is the role name, and its name is the accessor.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct SecretId {
-    /// 0: there is no limit.
+    /// 0 means unlimited.
     #[prost(uint64, tag = "1")]
     pub uses_left: u64,
-    /// 0: it has no end.
+    /// 0 means that the secret ID never expires.
     #[prost(uint64, tag = "2")]
     ttl_s: u64,
     #[prost(uint64, tag = "3")]
@@ -107,7 +110,7 @@ impl Ending for SecretId {
     }
 }
 
-/// 16 bytes as UUIDs are written.
+/// Formats 16 bytes as a UUID.
 pub(super) fn uuid(bytes: [u8; 16]) -> String {
     let mut text = hex::encode(bytes);
     for at in [20, 16, 12, 8] {
@@ -116,7 +119,7 @@ pub(super) fn uuid(bytes: [u8; 16]) -> String {
     text
 }
 
-/// The accessor of a secret id: its digest under the key of its role.
+/// Returns a secret ID's accessor: its HMAC under the role's key.
 pub(super) fn accessor(key: &[u8], secret_id: &Secret<String>) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, key);
     let digest = hmac::sign(&key, secret_id.expose().trim().as_bytes());
@@ -130,12 +133,12 @@ fn known_role(request: &Request<'_>) -> Result<Role, Refusal> {
     role::find(request)?.ok_or(NOT_FOUND)
 }
 
-/// The accessor of the secret id that a request holds.
+/// Returns the accessor of the secret ID in the request.
 fn accessor_of(request: &Request<'_>) -> Result<String, Refusal> {
     let role = known_role(request)?;
     let secret_id = request.secret(&SECRET_ID)?;
     let secret_id = secret_id.filter(|id| !id.expose().trim().is_empty());
-    let secret_id = secret_id.ok_or_else(|| Refusal::argument(SECRET_ID.name, "it is needed"))?;
+    let secret_id = secret_id.ok_or_else(|| Refusal::argument(SECRET_ID.name, "this field is required"))?;
     Ok(accessor(role.key.expose(), &secret_id))
 }
 
@@ -153,11 +156,11 @@ pub(super) fn take(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let wrong = |problem: &str| Refusal::argument(SECRET_ID.name, problem);
     let secret_id = request
         .secret(&SECRET_ID)?
-        .ok_or_else(|| wrong("it is needed"))?;
+        .ok_or_else(|| wrong("this field is required"))?;
     match secret_id.expose().trim().len() {
-        0 => Err(wrong("it is needed")),
+        0 => Err(wrong("this field is required")),
         1..=SECRET_ID_BYTES_MAX => register(request, &secret_id),
-        _ => Err(wrong(&format!("at most {SECRET_ID_BYTES_MAX} bytes"))),
+        _ => Err(wrong(&format!("must be at most {SECRET_ID_BYTES_MAX} bytes"))),
     }
 }
 
@@ -165,7 +168,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
     let (name, role) = (role::name(request), known_role(request)?);
     if !role.bind_secret_id {
         return Err(Refusal::invalid(
-            "bind_secret_id is not set on the role: it takes no secret id",
+            "bind_secret_id is not set on the role, so it does not use secret IDs",
         ));
     }
     let within = |field: &Field, outer: &Cidrs| {
@@ -175,7 +178,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
             true => Ok(request.texts(field)?.unwrap_or_default()),
             false => Err(Refusal::argument(
                 field.name,
-                "not within the networks of the role",
+                "must be a subset of the role's CIDR blocks",
             )),
         }
     };
@@ -194,7 +197,7 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
     if request.get_live::<SecretId>(at)?.is_some() {
         return Err(Refusal::argument(
             SECRET_ID.name,
-            "it is registered already",
+            "is already registered",
         ));
     }
     request.put_ending(at, &record)?;
@@ -207,27 +210,27 @@ fn register(request: &mut Request<'_>, secret_id: &Secret<String>) -> Result<Rep
     Ok(Reply::json(made.to_string()))
 }
 
-/// How often it can be used.
+/// Returns the use limit of a new secret ID.
 fn uses(request: &Request<'_>, role: &Role) -> Result<u64, Refusal> {
     let most = role.secret_id_uses;
     match request.number(&NUM_USES)? {
         None => Ok(most),
         Some(uses) if most == 0 || (1..=most).contains(&uses) => Ok(uses),
         Some(_) => {
-            let problem = "more than the role's secret_id_num_uses";
+            let problem = "must not exceed the role's secret_id_num_uses";
             Err(Refusal::argument(NUM_USES.name, problem))
         }
     }
 }
 
-/// For how many seconds it is good. No longer than a token of the auth method could live.
+/// Returns the TTL of a new secret ID in seconds, capped at the mount's maximum TTL.
 fn ttl(request: &Request<'_>, role: &Role) -> Result<u64, Refusal> {
     let most = role.secret_id_ttl_s;
     let asked = match request.duration(&TTL)?.map(Ttl::as_seconds) {
         None => most,
         Some(ttl) if most == 0 || (1..=most).contains(&ttl) => ttl,
         Some(_) => {
-            let problem = "longer than the role's secret_id_ttl";
+            let problem = "must not exceed the role's secret_id_ttl";
             return Err(Refusal::argument(TTL.name, problem));
         }
     };
@@ -235,10 +238,12 @@ fn ttl(request: &Request<'_>, role: &Role) -> Result<u64, Refusal> {
     Ok(asked.min(bounds.max_ttl().as_seconds()))
 }
 
-/// Named texts, as OpenBao takes them in one text: a JSON object, or key=value with commas, both also as base64.
+/// Parses metadata as OpenBao does: a JSON object or comma-separated `key=value` pairs, optionally
+/// base64-encoded.
 fn metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, Refusal> {
     let wrong = || {
-        let problem = "a text with a JSON object of texts, or key=value with commas in between";
+        let problem = "must be a string that contains a JSON object of strings, or comma-separated \
+             key=value pairs";
         Refusal::argument(METADATA.name, problem)
     };
     let decoded = STANDARD.decode(text.trim()).ok();
@@ -249,13 +254,13 @@ fn metadata(text: &str, role: &str) -> Result<BTreeMap<String, String>, Refusal>
         false => objects(text).or_else(|| pairs(text)),
     };
     let entries = entries.ok_or_else(wrong)?;
-    // A token says more than that.
+    // A token's metadata also includes the role name, which counts against the limits.
     let meta = Meta::new(entries.clone().into_iter().chain([role_name(role)]));
     meta.map_err(|error| Refusal::argument(METADATA.name, error))?;
     Ok(entries)
 }
 
-/// What each token says of its role.
+/// Returns the `role_name` metadata entry that every token gets.
 pub(super) fn role_name(role: &str) -> (String, String) {
     ("role_name".to_owned(), role.to_owned())
 }
@@ -279,13 +284,13 @@ fn pairs(text: &str) -> Option<BTreeMap<String, String>> {
     pairs.collect()
 }
 
-/// What is shown of one.
+/// Returns the lookup response for a secret ID.
 fn shown(accessor: &str, record: &SecretId) -> Reply {
     let at = |ms| time(UnixMillis::new(ms));
     let shown = json!({
         "cidr_list": record.cidrs,
         "creation_time": at(record.created_ms),
-        // As Go writes that there is none.
+        // Go's zero time means that there is no expiry.
         "expiration_time": record.ends().map_or("0001-01-01T00:00:00Z".to_owned(), time),
         "last_updated_time": at(record.updated_ms),
         "metadata": record.metadata,
@@ -313,7 +318,7 @@ fn given_accessor(request: &Request<'_>) -> Result<String, Refusal> {
     known_role(request)?;
     let accessor = request.text(&ACCESSOR[0])?.unwrap_or_default();
     match accessor.is_empty() {
-        true => Err(Refusal::argument(ACCESSOR[0].name, "it is needed")),
+        true => Err(Refusal::argument(ACCESSOR[0].name, "this field is required")),
         false => Ok(accessor),
     }
 }
@@ -332,7 +337,7 @@ pub(super) fn destroy_accessor(request: &mut Request<'_>) -> Result<Reply, Refus
     }
 }
 
-/// Ends a secret id; false: there is none.
+/// Deletes a secret ID. Returns false if it does not exist.
 fn end(request: &mut Request<'_>, accessor: &str) -> Result<bool, Refusal> {
     let name = role::name(request);
     let found = request.get_live::<SecretId>((&name, accessor))?;
@@ -346,12 +351,12 @@ pub(super) fn clear_ended(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     request.clear_ended::<SecretId>()
 }
 
-/// What it begins, the next minute ends.
+/// Deletes one page of expired secret IDs. The periodic task deletes the rest within a minute.
 pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     request.page.limit = PAGE_ROWS_MAX;
     clear_ended(request)?;
     let warning =
-        "expired secret ids are refused at once, and cleared away each minute without being asked";
+        "expired secret IDs are rejected immediately and deleted automatically every minute";
     Ok(Reply {
         warnings: vec![warning.to_owned()],
         partial_status: Some(202),

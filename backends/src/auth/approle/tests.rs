@@ -1,4 +1,4 @@
-//! Roles, secret ids, and who gets a token by them.
+//! Tests of AppRole roles, secret IDs and logins.
 
 use serde_json::Map;
 use tenure_core::{
@@ -12,7 +12,7 @@ use crate::{Target, limits::LOGIN_FAILURES_MAX, question::Answers, testing::*};
 
 const ROLE: &str = "auth/a/role/app";
 
-/// With approle at auth/a, and the role app, whose id is "app-id".
+/// Returns a cluster with AppRole at `auth/a` and the role `app`, whose role ID is `app-id`.
 fn world(seed: u64, role: Value) -> TestCluster {
     let mut world = TestCluster::new(seed);
     world.mount("auth/a", &BACKEND);
@@ -39,7 +39,7 @@ fn rows(world: &TestCluster) -> usize {
     world.rows::<BackendRows>().len()
 }
 
-/// The row `approle`.
+/// Covers "approle" in `docs/semantics.md`.
 #[test]
 fn a_role_and_a_secret_id_give_a_token() {
     let role = json!({"token_policies": "p", "token_ttl": "20m"});
@@ -53,13 +53,13 @@ fn a_role_and_a_secret_id_give_a_token() {
     assert_eq!(made.ttl.unwrap().as_seconds(), 1200);
     assert!(made.orphan && made.path == "auth/a/login");
 
-    // What is kept of it is no way back to it.
+    // The secret ID itself is never stored.
     for row in world.rows::<BackendRows>() {
         let text = String::from_utf8_lossy(row.value.data.expose()).into_owned();
         assert!(!text.contains(&own) && row.value.name != own);
     }
 
-    // Whatever is wrong, the answer is the same.
+    // Every kind of failure returns the same error.
     world.write("auth/a/role/other", role).unwrap();
     let others = world.write("auth/a/role/other/secret-id", json!({}));
     let others = others.unwrap()["secret_id"].as_str().unwrap().to_owned();
@@ -82,7 +82,7 @@ fn a_role_and_a_secret_id_give_a_token() {
         let proof = json!({"role_id": role, "secret_id": secret_id});
         let refusal = world.log_in("auth/a/login", proof).err().unwrap();
         refusals.push((refusal.kind, refusal.reason, refusal.to_string()));
-        // So many failures would lock the role.
+        // Reset the count, so that these failures do not lock the role.
         world.failed_logins = Default::default();
     }
     assert_eq!(refusals[0].2, "invalid role or secret ID");
@@ -90,7 +90,7 @@ fn a_role_and_a_secret_id_give_a_token() {
     assert_eq!(refusals.len(), 1, "{refusals:?}");
 }
 
-/// A role that isn't there is looked for as long as a secret id that isn't.
+/// An unknown role ID causes as many reads as an unknown secret ID.
 #[test]
 fn a_login_of_nobody_reads_as_much() {
     let mut world = world(2, json!({}));
@@ -126,7 +126,7 @@ fn a_role_is_locked_when_somebody_guesses() {
     assert_eq!(reason(log_in(&mut world, &own)), "PERMISSION_DENIED");
 }
 
-/// The row `secret ids`.
+/// Covers "secret ids" in `docs/semantics.md`.
 #[test]
 fn uses_and_time_of_a_secret_id_are_limited() {
     let mut world = world(4, json!({"secret_id_num_uses": 3, "secret_id_ttl": "1h"}));
@@ -152,7 +152,7 @@ fn uses_and_time_of_a_secret_id_are_limited() {
         assert!(text.starts_with(field), "{text}");
     }
 
-    // It ends to the second, is shown no more from then on, and its rows go soon after.
+    // A secret ID expires exactly on time and is no longer listed. Its rows are deleted later.
     let old = secret_id(&mut world, json!({"ttl": "10m"}));
     let later = secret_id(&mut world, json!({}));
     world.pass(599);
@@ -161,7 +161,7 @@ fn uses_and_time_of_a_secret_id_are_limited() {
     assert_eq!(reason(log_in(&mut world, &old)), "WRONG_CREDENTIALS");
     assert_eq!(world.list(&format!("{ROLE}/secret-id")).unwrap().len(), 1);
     assert_eq!(rows(&world), before + 4);
-    // After a restore nothing is cleared away until an operator says so.
+    // After a restore, nothing is deleted until an operator resumes expiration.
     let (mut txn, now) = (Txn::default(), world.now);
     txn.insert_plain::<ExpirationHolds>(&(), &now).unwrap();
     world.store.commit(txn.into_ops());
@@ -178,7 +178,7 @@ fn uses_and_time_of_a_secret_id_are_limited() {
     assert_eq!(rows(&world), before);
 }
 
-/// One that was destroyed and is chosen again isn't ended by what the first one left.
+/// A custom secret ID that is registered again is unaffected by the earlier one's expiry.
 #[test]
 fn a_secret_id_can_be_chosen_and_destroyed() {
     let mut world = world(5, json!({}));
@@ -204,13 +204,13 @@ fn a_secret_id_can_be_chosen_and_destroyed() {
     }
     world.write(&custom, own(60)).unwrap();
     world.pass(60);
-    // Its first end has passed, and is still to be cleared away.
+    // The earlier secret ID has expired, but its index row has not been cleaned up yet.
     world.write(&custom, own(600)).unwrap();
     world.run_periodic("auth/a");
     assert_eq!(reason(log_in(&mut world, "own")), "OK");
 }
 
-/// The row `secret ids`.
+/// Covers "secret ids" in `docs/semantics.md`.
 #[test]
 fn secret_ids_go_with_their_role() {
     let mut world = world(6, json!({}));
@@ -221,7 +221,7 @@ fn secret_ids_go_with_their_role() {
     world.delete(ROLE).unwrap();
     assert_eq!(rows(&world), before - 2);
     assert_eq!(reason(log_in(&mut world, &all[0])), "WRONG_CREDENTIALS");
-    // Another role under its name and its id knows none of them.
+    // A new role with the same name and role ID does not accept the old secret IDs.
     world.write(ROLE, json!({"role_id": "app-id"})).unwrap();
     assert_eq!(reason(log_in(&mut world, &all[1])), "WRONG_CREDENTIALS");
     let none = world.list(&format!("{ROLE}/secret-id"));
@@ -247,7 +247,7 @@ fn networks_bound_logins_and_tokens() {
     assert_eq!(reason(from("10.2.0.1", &any)), "OK");
     assert_eq!(reason(from("11.0.0.1", &any)), "WRONG_CREDENTIALS");
     assert_eq!(reason(from("10.2.0.1", &near)), "WRONG_CREDENTIALS");
-    // Another machine's token, which is of no use here.
+    // The token is bound to another machine's address, which does not prevent the login.
     let made = from("10.1.0.1", &near).unwrap();
     assert_eq!(made.info.bound_cidrs.to_string(), "192.0.2.7/32");
     let closer = json!({"secret_id_bound_cidrs": "10.1.1.0/24"});
@@ -255,7 +255,7 @@ fn networks_bound_logins_and_tokens() {
     world.remote = "10.1.1.1".parse().ok();
     assert_eq!(reason(log_in(&mut world, &near)), "WRONG_CREDENTIALS");
     assert_eq!(reason(log_in(&mut world, &any)), "OK");
-    // The same counts for where tokens can be used.
+    // Narrowing the role's token CIDR blocks also invalidates the secret ID.
     let other = json!({"secret_id_bound_cidrs": "", "token_bound_cidrs": "198.51.100.0/24"});
     world.write(ROLE, other).unwrap();
     world.remote = "10.1.0.1".parse().ok();
@@ -277,12 +277,12 @@ fn a_role_may_take_no_secret_id() {
     }
     let refused = world.write(&format!("{ROLE}/secret-id"), json!({}));
     assert_eq!(reason(refused), "INVALID_ARGUMENT");
-    // Then anybody could log in.
+    // Removing the last constraint would let anyone log in.
     let unbound = world.delete(&format!("{ROLE}/token-bound-cidrs"));
     assert_eq!(reason(unbound), "INVALID_ARGUMENT");
 }
 
-/// The row `approle renewal`.
+/// Covers "approle renewal" in `docs/semantics.md`.
 #[test]
 fn a_token_is_renewed_while_its_role_is_there() {
     let mut world = world(9, json!({"token_policies": "maker", "token_ttl": "1h"}));
@@ -290,7 +290,8 @@ fn a_token_is_renewed_while_its_role_is_there() {
     world.write_policy("maker", renew);
     let own = secret_id(&mut world, json!({}));
     let token = log_in(&mut world, &own).unwrap().id;
-    // The tokens that are out keep what they may do: nobody stops a fleet by the next one's policies.
+    // Existing tokens keep their policies, so changing the role's policies does not break running
+    // clients.
     let changed = json!({"token_policies": "p", "token_ttl": "10m"});
     world.write(ROLE, changed).unwrap();
     let renewed = world.renew(&token).unwrap();
@@ -304,13 +305,13 @@ fn a_token_is_renewed_while_its_role_is_there() {
     );
     world.delete(ROLE).unwrap();
     assert_eq!(reason(world.renew(&token)), "NOT_RENEWABLE");
-    // Another role of its name and its id didn't give the token.
+    // A new role with the same name and role ID cannot renew the token.
     world.pass(1);
     world.write(ROLE, json!({"role_id": "app-id"})).unwrap();
     assert_eq!(reason(world.renew(&token)), "NOT_RENEWABLE");
 }
 
-/// The paths of single settings say what the role says, and take nothing else.
+/// Each setting's path reads the role's value and ignores all other fields.
 #[test]
 fn each_setting_has_a_path_of_its_own() {
     let mut world = world(10, json!({"token_max_ttl": "9h"}));
@@ -379,7 +380,7 @@ fn roles_are_managed() {
     assert!(world.exists("auth/a/role/APP") && !world.exists("auth/a/role/b"));
     let taken = world.write("auth/a/role/b", json!({"role_id": "app-id"}));
     assert_eq!(reason(taken), "INVALID_ARGUMENT");
-    // The id before is free again, and leads nowhere.
+    // The previous role ID can be reused.
     world
         .write(
             "auth/a/role/b",

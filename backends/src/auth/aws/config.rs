@@ -1,4 +1,4 @@
-//! How AWS is asked: who somebody is, and which user or role an ARN stands for.
+//! The AWS client configuration, used to verify logins and to resolve ARNs.
 
 use serde_json::json;
 use tenure_core::{refusal::Refusal, types::Secret};
@@ -20,25 +20,26 @@ use crate::{
 const ACCESS_KEY: Field = Field::new(
     "access_key",
     FieldKind::Text,
-    "Id of an access key that may look up users and roles. None: the keys that the node finds, in its environment, in \
-     AWS's files, or from the machine or pod that it runs on. To ask who somebody is takes no key.",
+    "Access key ID with permission to look up IAM users and roles. If unset, the node uses \
+     credentials from its environment, the AWS configuration files, or its instance or pod. \
+     Verifying a login's signature needs no credentials.",
 );
 const SECRET_KEY: Field = Field::new(
     "secret_key",
     FieldKind::Text,
-    "The secret that belongs to access_key.",
+    "Secret access key for access_key.",
 )
 .secret();
 const SERVER_ID: Field = Field::new(
     "iam_server_id_header_value",
     FieldKind::Text,
-    "What logins must have signed in the header X-Vault-AWS-IAM-Server-ID, so that what is meant for another server is of \
-     no use here.",
+    "Value that logins must sign in the X-Vault-AWS-IAM-Server-ID header. This prevents the \
+     replay of requests that were signed for another server.",
 );
 const ALLOWED_HEADERS: Field = Field::new(
     "allowed_sts_header_values",
     FieldKind::Texts,
-    "Headers that logins may have beside those of a signature.",
+    "Additional headers that a login's signed request may contain.",
 );
 
 pub(super) const FIELDS: &[Field] = &[
@@ -52,7 +53,7 @@ pub(super) const FIELDS: &[Field] = &[
     RETRIES,
 ];
 
-/// How AWS is asked.
+/// The stored AWS client configuration.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Client {
@@ -66,13 +67,13 @@ pub(super) struct Client {
     sts_endpoint: String,
     #[prost(string, tag = "5")]
     sts_region: String,
-    /// Empty: logins may be signed for any server.
+    /// If empty, logins need not sign a server ID.
     #[prost(string, tag = "6")]
     pub server_id: String,
-    /// In lower case.
+    /// Header names, in lower case.
     #[prost(string, repeated, tag = "7")]
     pub allowed_headers: Vec<String>,
-    /// `None`: as usual.
+    /// If `None`, the default applies.
     #[prost(uint32, optional, tag = "8")]
     retries_max: Option<u32>,
 }
@@ -82,12 +83,12 @@ impl Record for Client {
 }
 
 impl Client {
-    /// What is configured; nothing is as good as a configuration that says nothing.
+    /// Returns the stored configuration, or the defaults if there is none.
     pub fn of(scope: &Scope<'_>) -> Result<Self, Refusal> {
         Ok(scope.get::<Self>("")?.unwrap_or_default())
     }
 
-    /// Who asks AWS, and where.
+    /// Returns the credentials and endpoints for AWS calls.
     pub fn account(&self) -> AwsAccount {
         AwsAccount {
             keys: match self.access_key.as_str() {

@@ -1,5 +1,5 @@
-//! Logins: a request to STS that somebody has signed for their own identity. It is taken apart and put together anew, so that
-//! nothing but the question whose signature it is can be asked, and nobody but the STS that is configured.
+//! AWS IAM login. The client's signed request is parsed and rebuilt, so that it can only call
+//! `GetCallerIdentity`, and only at the configured STS endpoint.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::{
 
 const SERVER_ID: &str = "x-vault-aws-iam-server-id";
 const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
-/// Headers that may be signed, beside those that are configured.
+/// The headers that a client may sign, in addition to the configured ones.
 const ALLOWED: [&str; 14] = [
     "accept",
     "accept-encoding",
@@ -45,37 +45,37 @@ const ALLOWED: [&str; 14] = [
 const ROLE: Field = Field::new(
     "role",
     FieldKind::Text,
-    "The role to log in by; none: the one with the name of the user or role of AWS.",
+    "Role to log in with. Defaults to the name of the IAM user or role.",
 );
 const METHOD: Field = Field::new(
     "iam_http_request_method",
     FieldKind::Text,
-    "The method of the signed request: POST.",
+    "HTTP method of the signed request. Must be POST.",
 )
 .required();
 const URL: Field = Field::new(
     "iam_request_url",
     FieldKind::Text,
-    "Its address in base64, such as that of https://sts.amazonaws.com/.",
+    "Base64-encoded URL of the signed request, such as https://sts.amazonaws.com/.",
 )
 .required();
 const BODY: Field = Field::new(
     "iam_request_body",
     FieldKind::Text,
-    "Its body in base64: Action=GetCallerIdentity&Version=2011-06-15.",
+    "Base64-encoded body of the signed request: Action=GetCallerIdentity&Version=2011-06-15.",
 )
 .required();
 const HEADERS: Field = Field::new(
     "iam_request_headers",
     FieldKind::Text,
-    "Its headers in base64: a JSON object, the signature among them.",
+    "Base64-encoded JSON object of the signed request's headers, including the signature.",
 )
 .required()
 .secret();
 
 pub(super) const FIELDS: &[Field] = &[ROLE, METHOD, URL, BODY, HEADERS];
 
-/// What is kept of somebody for renewals.
+/// The data stored with a token for renewal.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Renewal {
     #[prost(string, tag = "1")]
@@ -90,10 +90,10 @@ fn decoded(request: &Request<'_>, field: &Field) -> Result<String, Refusal> {
     let text = request.text(field)?.unwrap_or_default();
     let bytes = base64(text.trim());
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-    text.ok_or_else(|| Refusal::argument(field.name, "not text in base64"))
+    text.ok_or_else(|| Refusal::argument(field.name, "must be base64-encoded UTF-8"))
 }
 
-/// The host of an address without a path.
+/// Returns the host of a URL that has no path.
 fn host(url: &str) -> Option<&str> {
     let rest = url
         .strip_prefix("https://")
@@ -103,8 +103,8 @@ fn host(url: &str) -> Option<&str> {
     (!host.is_empty() && host.bytes().all(is_good)).then_some(host)
 }
 
-/// Whether this is a name of STS: the one that is configured, or one of AWS's own. The request goes where `config/client`
-/// says; but what lies in between may go by the host that it names.
+/// Returns whether `host` is the configured STS endpoint or one of AWS's own. The request always
+/// goes to the endpoint in `config/client`, but a proxy may route it by its `Host` header.
 fn is_sts(host: &str, configured: &str) -> bool {
     if self::host(configured) == Some(host) || host == "sts.amazonaws.com" {
         return true;
@@ -117,14 +117,14 @@ fn is_sts(host: &str, configured: &str) -> bool {
     region.is_some_and(|region| !region.is_empty() && region.bytes().all(is_good))
 }
 
-/// Whether a body asks for nothing but an identity.
+/// Returns whether the body is exactly a `GetCallerIdentity` request.
 fn asks_for_identity(body: &str) -> bool {
     let mut pairs: Vec<_> = body.split('&').collect();
     pairs.sort_unstable();
     pairs == ["Action=GetCallerIdentity", "Version=2011-06-15"]
 }
 
-/// Headers by their names in lower case. One has one value.
+/// Parses headers into a map by lower-case name. Rejects headers with more than one value.
 fn headers(text: &str) -> Option<BTreeMap<String, Secret<String>>> {
     let Ok(Value::Object(object)) = serde_json::from_str(text) else {
         return None;
@@ -144,8 +144,8 @@ fn headers(text: &str) -> Option<BTreeMap<String, Secret<String>>> {
     Some(headers)
 }
 
-/// The names of the headers that a signature covers, and the signature put together anew: each of its parts is there
-/// once, so that AWS can't read another one than is judged here.
+/// Returns the signed header names and a rebuilt `Authorization` value. Each component must appear
+/// exactly once, so that AWS cannot interpret the header differently.
 fn signature(authorization: &str) -> Option<(Vec<&str>, Secret<String>)> {
     let parts = authorization.strip_prefix("AWS4-HMAC-SHA256 ")?.split(',');
     let parts: Option<Vec<_>> = parts.map(|part| part.trim().split_once('=')).collect();
@@ -175,41 +175,41 @@ fn signature(authorization: &str) -> Option<(Vec<&str>, Secret<String>)> {
     Some((names.split(';').collect(), Secret::new(anew)))
 }
 
-/// The request that is sent on: what was signed, and nothing else.
+/// Builds the request to forward, which contains only what the client signed.
 fn signed_request(request: &Request<'_>, client: &Client) -> Result<SignedRequest, Refusal> {
     if request.text(&METHOD)?.as_deref() != Some("POST") {
-        return Err(Refusal::argument(METHOD.name, "only POST is taken"));
+        return Err(Refusal::argument(METHOD.name, "must be POST"));
     }
     let url = decoded(request, &URL)?;
     let sts = client.account().sts.url;
     let host = host(&url).filter(|host| is_sts(host, &sts));
-    let host = host.ok_or_else(|| Refusal::argument(URL.name, "not the address of STS alone"))?;
+    let host = host.ok_or_else(|| Refusal::argument(URL.name, "must be the URL of an STS endpoint, without a path or query"))?;
     let body = decoded(request, &BODY)?;
     if !asks_for_identity(&body) {
-        let problem = "it asks for something else than GetCallerIdentity";
+        let problem = "must be a GetCallerIdentity request";
         return Err(Refusal::argument(BODY.name, problem));
     }
     let wrong = |problem: &str| Refusal::argument(HEADERS.name, problem);
     let text = Secret::new(decoded(request, &HEADERS)?);
-    let mut given = headers(text.expose()).ok_or_else(|| wrong("not a JSON object of headers"))?;
+    let mut given = headers(text.expose()).ok_or_else(|| wrong("must be a JSON object of headers"))?;
     let authorization = given.remove("authorization");
-    let authorization = authorization.ok_or_else(|| wrong("there is no signature"))?;
+    let authorization = authorization.ok_or_else(|| wrong("the Authorization header is missing"))?;
     let signed = signature(authorization.expose());
     let (signed, authorization) =
-        signed.ok_or_else(|| wrong("there is no signature of version 4"))?;
+        signed.ok_or_else(|| wrong("the Authorization header is not a valid Signature Version 4 signature"))?;
     let is_allowed = |name: &&str| {
         ALLOWED.contains(name) || client.allowed_headers.iter().any(|allowed| allowed == name)
     };
     if !signed.iter().all(is_allowed) {
         return Err(wrong(
-            "a header is signed that isn't expected: see allowed_sts_header_values of config/client",
+            "an unexpected header is signed; add it to allowed_sts_header_values in config/client",
         ));
     }
     if !client.server_id.is_empty() {
         let server_id = given.get(SERVER_ID).filter(|_| signed.contains(&SERVER_ID));
         if server_id.is_none_or(|id| *id.expose() != client.server_id) {
             return Err(wrong(
-                "X-Vault-AWS-IAM-Server-ID isn't signed, or names another server",
+                "X-Vault-AWS-IAM-Server-ID is not signed, or does not match this server",
             ));
         }
     }
@@ -217,9 +217,9 @@ fn signed_request(request: &Request<'_>, client: &Client) -> Result<SignedReques
         .entry("host".to_owned())
         .or_insert_with(|| Secret::new(host.to_owned()));
     if !is_sts(named.expose(), &sts) {
-        return Err(wrong("the host isn't STS"));
+        return Err(wrong("the Host header is not an STS endpoint"));
     }
-    // Its length is told by whoever sends it.
+    // The HTTP client sets `content-length` itself.
     let is_sent =
         |(name, _): &(String, _)| signed.contains(&name.as_str()) && name != "content-length";
     let mut sent: Vec<_> = given.into_iter().filter(is_sent).collect();
@@ -246,7 +246,7 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         _ => return Err(UNREACHABLE),
     };
     let arn = values.get("Arn").unwrap_or_default();
-    // Behind the id of a role stands its session.
+    // For an assumed role, the session name follows the role's ID.
     let id = values.get("UserId").unwrap_or_default();
     let id = id.split(':').next().unwrap_or_default();
     let principal = Principal::parse(arn).filter(|_| !id.is_empty());
@@ -264,8 +264,8 @@ pub(super) fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// The role may be gone, or be for others now. AWS isn't asked again whether it still knows somebody: their signature was
-/// good for minutes.
+/// Renews a token if its role still exists and still allows the principal. The principal is not
+/// verified with STS again, because its signature was valid for only minutes.
 pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, Refusal> {
     let gone = || TokenError::from(Precondition::NoLogin);
     let renewal = Renewal::decode(renewal).map_err(|_| gone())?;
@@ -275,7 +275,7 @@ pub(super) fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, 
     Ok(login.ok_or_else(gone)?)
 }
 
-/// What the token of somebody is to be; `None`: the role isn't there, or isn't for them.
+/// Returns the login for a principal, or `None` if the role does not exist or does not allow it.
 fn judge(
     request: &Request<'_>,
     client: &Client,

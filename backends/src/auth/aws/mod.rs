@@ -1,4 +1,5 @@
-//! aws: gives tokens to users and roles of AWS, who prove who they are by a signature. Nobody sends a secret.
+//! The AWS auth method: IAM users and roles authenticate with a signed request, without sending a
+//! secret key.
 
 mod config;
 mod login;
@@ -70,14 +71,15 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Auth,
     version: None,
     built_in: false,
-    help: "Gives tokens to users and roles of AWS. They sign a request that asks STS who they are, and send it here; Tenure \
-           passes it on to STS alone, and learns from the answer whose signature it is.",
+    help: "Authenticates AWS IAM users and roles. The client signs an sts:GetCallerIdentity \
+         request and sends it to Tenure, which forwards it only to STS and learns the \
+         signer's identity from the response.",
     endpoints: &[
         Endpoint::new(
             Verb::Read,
             "config/client",
             config::read,
-            "Reads how AWS is asked, without the secret key.",
+            "Read the AWS client configuration, without the secret key.",
         ),
         Endpoint {
             fields: config::FIELDS,
@@ -87,28 +89,28 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "config/client",
                 config::write,
-                "Says how AWS is asked. What isn't given stays.",
+                "Configure the AWS client. Omitted fields keep their values.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "config/client",
             config::delete,
-            "Forgets how AWS is asked: it is asked as usual then.",
+            "Delete the AWS client configuration and return to the defaults.",
         ),
         Endpoint::new(
             Verb::List,
             "role",
             role::list,
-            "Lists the names of all roles.",
+            "List all roles.",
         ),
         Endpoint::new(
             Verb::List,
             "roles",
             role::list,
-            "Lists the names of all roles.",
+            "List all roles.",
         ),
-        Endpoint::new(Verb::Read, "role/{name}", role::read, "Reads a role."),
+        Endpoint::new(Verb::Read, "role/{name}", role::read, "Read a role."),
         Endpoint {
             fields: &token_fields::behind::<{ role::FIELDS.len() + token_fields::COUNT }>(
                 role::FIELDS,
@@ -119,14 +121,14 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{name}",
                 role::write,
-                "Makes a role, or changes what is given.",
+                "Create or update a role. Omitted fields keep their values.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "role/{name}",
             role::delete,
-            "Deletes a role, whose tokens can't be renewed any more.",
+            "Delete a role. Its tokens can no longer be renewed.",
         ),
         Endpoint {
             fields: login::FIELDS,
@@ -136,7 +138,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "login",
                 login::log_in,
-                "Gives a token for a signed request to STS.",
+                "Log in with a signed STS request and receive a token.",
             )
         },
     ],

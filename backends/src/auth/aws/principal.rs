@@ -1,22 +1,22 @@
-//! Who somebody is to AWS: the ARNs of users, of roles, and of the sessions of roles.
+//! Parses the ARNs of IAM users, IAM roles and assumed-role sessions.
 
-/// A user, or a role that somebody has assumed.
+/// An IAM user or role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Principal {
-    /// `aws`, `aws-cn`…
+    /// The partition, such as `aws` or `aws-cn`.
     pub partition: String,
-    /// The account.
+    /// The account ID.
     pub account: String,
-    /// Whether it is a role.
+    /// Whether the principal is a role.
     pub is_role: bool,
     /// The name, without its path.
     pub name: String,
-    /// The session of a role; empty: there is none.
+    /// The session name of an assumed role, or empty.
     pub session: String,
 }
 
 impl Principal {
-    /// Reads an ARN of IAM or STS; `None`: it is that of something else.
+    /// Parses an IAM or STS ARN. Returns `None` for any other kind of resource.
     pub fn parse(arn: &str) -> Option<Self> {
         let parts: Vec<_> = arn.splitn(6, ':').collect();
         let [_, partition, service, _, account, resource] = parts.as_slice() else {
@@ -41,7 +41,7 @@ impl Principal {
         })
     }
 
-    /// Its ARN without path and session, by which roles name whom they are for.
+    /// Returns the ARN without path and session, which is the form that role bindings compare.
     pub fn canonical(&self) -> String {
         let Self {
             partition,

@@ -1,4 +1,4 @@
-//! Roles: which users and roles of AWS may log in, and what their tokens are to be.
+//! AWS auth roles: the IAM principals that may log in, and their token settings.
 
 use std::collections::BTreeMap;
 
@@ -22,31 +22,32 @@ const IAM: &str = "iam";
 const AUTH_TYPE: Field = Field::new(
     "auth_type",
     FieldKind::Choice(&[IAM]),
-    "How one logs in: by a signature of IAM.",
+    "Authentication type. Only \"iam\" is supported.",
 );
 const PRINCIPALS: Field = Field::new(
     "bound_iam_principal_arn",
     FieldKind::Texts,
-    "ARNs of the users and roles that may log in; * at the end stands for any characters.",
+    "ARNs of the IAM users and roles that may log in. A trailing * is a wildcard.",
 );
 const RESOLVE: Field = Field::new(
     "resolve_aws_unique_ids",
     FieldKind::Bool,
-    "Whether the role is for those who have these ARNs now, and not for others who are given the same names later. It is so \
-     unless this says no, and takes the rights iam:GetUser and iam:GetRole.",
+    "Whether to bind the role to the principals' unique IDs, so that a new principal with \
+     the same name cannot log in. Defaults to true, and requires the iam:GetUser and \
+     iam:GetRole permissions.",
 );
 
 pub(super) const FIELDS: &[Field] = &[AUTH_TYPE, PRINCIPALS, RESOLVE];
 
-/// A role.
+/// A stored role.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Role {
     #[prost(string, repeated, tag = "1")]
     principals: Vec<String>,
-    /// Whether names alone count.
+    /// Whether principals are matched by name instead of by unique ID.
     #[prost(bool, tag = "2")]
     by_name: bool,
-    /// AWS's own ids of those that are named in full, in their order.
+    /// The unique IDs of the principals without a wildcard, in the same order.
     #[prost(string, repeated, tag = "3")]
     ids: Vec<String>,
     #[prost(message, required, tag = "4")]
@@ -57,7 +58,8 @@ impl Record for Role {
     const KIND: u8 = 1;
 }
 
-/// Asks AWS for a user or a role of the account that asks; `None`: who is meant is of another account.
+/// Looks up an IAM user or role in the client's own account. Returns `None` if the principal
+/// belongs to another account.
 pub(super) fn look_up<'a>(
     request: &Request<'a>,
     client: &Client,
@@ -71,14 +73,14 @@ pub(super) fn look_up<'a>(
         account: client.account(),
         asked: AwsQuestion::Action(action),
     })?;
-    // Names are those of an account: another one has others.
+    // IAM looks up the name in the client's account, which may not be the principal's.
     let found = values.get("Arn").and_then(Principal::parse);
     let is_meant = found.is_some_and(|found| found.canonical() == principal.canonical());
     Ok(is_meant.then_some(values))
 }
 
 impl Role {
-    /// Whether somebody may log in by the role.
+    /// Returns whether the principal may log in with this role.
     pub fn admits(
         &self,
         request: &Request<'_>,
@@ -110,7 +112,7 @@ impl Role {
         if !principal.is_role {
             return Ok(fits(arn));
         }
-        // The ARN of a session doesn't tell the path of its role.
+        // An assumed-role ARN omits the role's path, so the role must be looked up.
         let in_account = format!(
             "arn:{}:iam::{}:role/",
             principal.partition, principal.account
@@ -120,7 +122,7 @@ impl Role {
         if !patterns.iter().any(may_fit) {
             return Ok(false);
         }
-        // Another role may have the name now.
+        // A different role may have taken the name since.
         let role = look_up(request, client, principal)?;
         let role = role.filter(|role| role.get("RoleId") == Some(id));
         Ok(role.and_then(|role| role.get("Arn")).is_some_and(fits))
@@ -137,31 +139,32 @@ impl Role {
         self.token.change(request)?;
         let wrong = |problem: &str| Refusal::argument(PRINCIPALS.name, problem);
         if self.principals.is_empty() {
-            return Err(wrong("it is needed"));
+            return Err(wrong("this field is required"));
         }
         for arn in &self.principals {
             if let Some(start) = arn.strip_suffix('*') {
                 let account = start.split(':').nth(4);
                 if !start.starts_with("arn:") || account.is_none_or(|account| account.len() < 12) {
-                    return Err(wrong("a * stands behind an account and what follows it"));
+                    return Err(wrong("a wildcard is allowed only after the account ID"));
                 }
                 continue;
             }
             let principal = Principal::parse(arn).filter(|found| found.session.is_empty());
             if principal.is_none() || arn.contains('*') {
-                return Err(wrong("not the ARN of a user or a role"));
+                return Err(wrong("must be the ARN of an IAM user or role"));
             }
         }
         self.resolve(request, &known)
     }
 
-    /// Whom the role is for, by the names that they had when they were looked up.
+    /// Returns the resolved unique IDs by ARN.
     fn known_ids(&self) -> BTreeMap<String, String> {
         let named = self.principals.iter().filter(|arn| !arn.ends_with('*'));
         named.cloned().zip(self.ids.iter().cloned()).collect()
     }
 
-    /// Finds out who has the names that are new. Who has one of the others now may be somebody else than was meant.
+    /// Resolves the unique IDs of newly added ARNs. Existing ARNs keep their IDs, because a
+    /// different principal may now have the name.
     fn resolve(
         &mut self,
         request: &Request<'_>,
@@ -181,8 +184,8 @@ impl Role {
                 continue;
             };
             let values = look_up(request, &client, &principal)?.ok_or_else(|| {
-                let problem = "it is of another account than the keys of config/client, which can't look it up: use \
-                               resolve_aws_unique_ids=false";
+                let problem = "cannot be resolved, because it is in a different account than the \
+                     credentials in config/client; set resolve_aws_unique_ids=false";
                 Refusal::argument(PRINCIPALS.name, problem)
             })?;
             let id = values.get(if principal.is_role {
@@ -190,7 +193,7 @@ impl Role {
             } else {
                 "UserId"
             });
-            let id = id.ok_or_else(|| unreachable("the answer holds no id"))?;
+            let id = id.ok_or_else(|| unreachable("the response contains no unique ID"))?;
             self.ids.push(id.to_owned());
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! What is asked of STS, and who may log in by its answer. A real signature is judged by moto (`tests/e2e/aws`).
+//! Tests of the request forwarded to STS, and of role bindings. `tests/e2e/aws` verifies real
+//! signatures with moto.
 
 use std::{cell::RefCell, rc::Rc};
 
@@ -14,7 +15,7 @@ use crate::{
 const LOGIN: &str = "auth/aws/login";
 const SIGNED: &str = "host;x-amz-date";
 
-/// What AWS knows: who signs, and the ids behind names.
+/// A mock of AWS, with the signer's identity and the unique ID of each ARN.
 #[derive(Clone, Default)]
 struct Aws {
     caller: Rc<RefCell<(String, String)>>,
@@ -41,7 +42,7 @@ impl Aws {
                 let found = ids
                     .iter()
                     .find(|(arn, _)| arn.ends_with(&format!("/{name}")));
-                let (arn, id) = found.expect("AWS knows them").clone();
+                let (arn, id) = found.expect("the principal exists in the mock").clone();
                 let id_name = if parameter == "RoleName" {
                     "RoleId"
                 } else {
@@ -49,7 +50,7 @@ impl Aws {
                 };
                 values(vec![("Arn", arn), (id_name, id)])
             }
-            AwsQuestion::NewKeys => panic!("nobody asks for that"),
+            AwsQuestion::NewKeys => panic!("unexpected call"),
         }
     }
 }
@@ -170,12 +171,12 @@ fn nothing_but_an_identity_is_asked_for() {
         "sts.a.b.amazonaws.com",
         "sts..amazonaws.com",
     ] {
-        // Without the server's id nothing else is wrong with it.
+        // With no server ID required, the host is the only problem.
         let server = json!({"iam_server_id_header_value": ""});
         world.write("auth/aws/config/client", server).unwrap();
         let proof = proof("r", STS, IDENTITY, SIGNED, ("Host", host));
         let refused = world.log_in(LOGIN, proof).err().unwrap().to_string();
-        assert!(refused.contains("the host isn't STS"), "{refused}");
+        assert!(refused.contains("the Host header is not an STS endpoint"), "{refused}");
     }
     let server = json!({"iam_server_id_header_value": "here"});
     world.write("auth/aws/config/client", server).unwrap();
@@ -240,7 +241,7 @@ fn a_role_is_for_those_that_it_names() {
     let web = "arn:aws:sts::123456789012:assumed-role/web/i-0";
     for (arn, id, admitted) in [
         (ann.as_str(), "AIDA1", &["ann", "named", "all"][..]),
-        // Somebody else has the name now.
+        // A different user now has the same name.
         (&ann, "AIDA2", &["named", "all"]),
         (web, "AROA1:i-0", &["web", "apps", "all"]),
         ("arn:aws:iam::123456789012:root", "1", &[]),
@@ -257,7 +258,8 @@ fn a_role_is_for_those_that_it_names() {
         }
     }
 
-    // Whoever changes something else doesn't let in who has the name now, nor does it take AWS.
+    // Updating a role does not resolve its ARNs again, so the name's new owner is not admitted and
+    // AWS is not called.
     aws.ids.borrow_mut()[0].1 = "AIDA2".to_owned();
     let read = |world: &mut TestCluster| {
         let role = world.read("auth/aws/role/ann").unwrap();
@@ -278,14 +280,14 @@ fn a_role_is_for_those_that_it_names() {
         let again = role(&ann, resolve);
         world.write("auth/aws/role/ann", again).unwrap();
     }
-    // Nor does a pattern, if the role is another one by now.
+    // A wildcard does not admit a session of a role that has since been recreated.
     caller(web, "AROA2:i-0");
     assert_eq!(
         reason(world.log_in(LOGIN, good("apps"))),
         "PERMISSION_DENIED"
     );
 
-    // Without a role it is the one of that name.
+    // The role defaults to the principal's name.
     caller(&ann, "AIDA1");
     let token = world.log_in(LOGIN, good("")).unwrap();
     let info = &token.info;

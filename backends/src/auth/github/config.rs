@@ -1,4 +1,4 @@
-//! Which organisation it is, and where GitHub is.
+//! The GitHub auth configuration: the organization and the API endpoint.
 
 use serde_json::{Value, json};
 use tenure_core::refusal::Refusal;
@@ -17,22 +17,24 @@ use crate::{
 const ORGANIZATION: Field = Field::new(
     "organization",
     FieldKind::Text,
-    "The organisation that users must be members of.",
+    "Organization that users must belong to.",
 );
 const ORGANIZATION_ID: Field = Field::new(
     "organization_id",
     FieldKind::Number,
-    "Its id, which it keeps when it is renamed. GitHub is asked for it if it isn't given.",
+    "ID of the organization, which is stable across renames. If omitted, it is fetched from \
+     GitHub.",
 );
 const BASE_URL: Field = Field::new(
     "base_url",
     FieldKind::Text,
-    "The API of a GitHub Enterprise Server: https://host/api/v3/; none: that of github.com.",
+    "API URL of a GitHub Enterprise Server, such as https://host/api/v3/. Defaults to the \
+     github.com API.",
 );
 const AUTHORITIES: Field = Field::new(
     "ca_cert",
     FieldKind::Text,
-    "Who may have signed the certificate of that server, in PEM; none: whom the system trusts.",
+    "PEM-encoded CA certificates for verifying the server. Defaults to the system trust store.",
 );
 
 pub(super) const FIELDS: [Field; 4] = [ORGANIZATION, ORGANIZATION_ID, BASE_URL, AUTHORITIES];
@@ -46,7 +48,7 @@ pub(super) struct Config {
     pub organization: String,
     #[prost(uint64, tag = "2")]
     pub organization_id: u64,
-    /// Without a slash at its end; empty: github.com.
+    /// The API URL without a trailing slash, or empty for github.com.
     #[prost(string, tag = "3")]
     base_url: String,
     #[prost(string, tag = "4")]
@@ -60,7 +62,7 @@ impl Record for Config {
 }
 
 impl Config {
-    /// What all URLs begin with.
+    /// Returns the API's base URL.
     pub fn server(&self) -> &str {
         match self.base_url.as_str() {
             "" => GITHUB,
@@ -85,7 +87,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let mut config = request.get::<Config>("")?.unwrap_or_default();
     if let Some(organization) = request.text(&ORGANIZATION)? {
-        // The id that was there is that of the other one.
+        // The stored ID belongs to the previous organization.
         if organization != config.organization {
             config.organization_id = 0;
         }
@@ -93,7 +95,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     }
     let is_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
     if config.organization.is_empty() || !config.organization.chars().all(is_name) {
-        let problem = "the name of an organisation as in its URL is needed";
+        let problem = "must be an organization name, as it appears in GitHub URLs";
         return Err(Refusal::argument(ORGANIZATION.name, problem));
     }
     if let Some(url) = request.text(&BASE_URL)? {
@@ -101,7 +103,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
             "" => url,
             url => https_server::url(&BASE_URL, url)?,
         };
-        // On another server it is the id of somebody else.
+        // Organization IDs are specific to a server.
         if url != config.base_url {
             config.organization_id = 0;
         }
@@ -119,7 +121,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         let found = member::ask(request, &config, &path, None)?;
         let id = found.as_ref().and_then(|found| found["id"].as_u64());
         config.organization_id = id.filter(|id| *id > 0).ok_or_else(|| {
-            let problem = "GitHub doesn't tell the id of this organisation: it has to be given";
+            let problem = "GitHub did not return the organization's ID; set it explicitly";
             Refusal::argument(ORGANIZATION_ID.name, problem)
         })?;
     }
@@ -127,7 +129,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-/// The id of an organisation, as GitHub has it in many places.
+/// Returns whether an organization object from the GitHub API has the configured ID.
 pub(super) fn is_id(value: &Value, config: &Config) -> bool {
     value["id"].as_u64() == Some(config.organization_id)
 }

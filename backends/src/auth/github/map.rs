@@ -1,4 +1,4 @@
-//! The policies of teams and of users. Their names are the same in any case, as on GitHub.
+//! Maps teams and users to policies. Names are case-insensitive, as on GitHub.
 
 use serde_json::json;
 use tenure_core::{refusal::Refusal, types::PolicySet};
@@ -15,42 +15,42 @@ use crate::{
 pub(super) const VALUE: Field = Field::new(
     "value",
     FieldKind::Texts,
-    "The policies, with commas between them.",
+    "Comma-separated list of policies.",
 )
 .required();
 
-/// Stands for everybody.
+/// The name of the mapping that applies to all members.
 const DEFAULT: &str = "default";
 
-/// Somebody's policies.
+/// The policies mapped to a team or user.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Policies {
-    /// Whose they are, as it was written.
+    /// The team or user name, in its original case.
     #[prost(string, tag = "1")]
     key: String,
     #[prost(string, repeated, tag = "2")]
     names: Vec<String>,
 }
 
-/// A team.
+/// A team's policy mapping.
 #[derive(prost::Message)]
 pub struct Team {
     #[prost(message, required, tag = "1")]
     policies: Policies,
 }
 
-/// A user.
+/// A user's policy mapping.
 #[derive(prost::Message)]
 pub struct User {
     #[prost(message, required, tag = "1")]
     policies: Policies,
 }
 
-/// Who can have policies.
+/// A record that maps a name to policies.
 pub trait Mapped: Record {
-    /// With these.
+    /// Creates a mapping with the given policies.
     fn with(policies: Policies) -> Self;
-    /// Those that it has.
+    /// Returns the mapped policies.
     fn policies(self) -> Policies;
 }
 
@@ -112,7 +112,7 @@ pub(super) fn delete<M: Mapped>(request: &mut Request<'_>) -> Result<Reply, Refu
     Ok(Reply::default())
 }
 
-/// The policies of all of these, and of everybody.
+/// Returns the policies mapped to any of `names` or to `default`.
 pub(super) fn policies<M: Mapped>(
     scope: &Scope<'_>,
     names: &[String],

@@ -1,4 +1,4 @@
-//! Asks GitHub who somebody is, and what they are members of.
+//! Queries GitHub for a token's user, organizations and teams.
 
 use serde_json::Value;
 use tenure_core::refusal::Refusal;
@@ -12,32 +12,32 @@ use crate::{
     request::Request,
 };
 
-/// What GitHub says to those who have asked too often, or with too many wrong tokens.
+/// Phrases in GitHub's errors for too many requests or too many failed logins.
 const ASKED_TOO_OFTEN: [&str; 3] = ["rate limit", "login attempts", "abuse"];
 
-/// A member of the organisation.
+/// A member of the organization.
 pub struct Member {
-    /// Their name, as they spell it.
+    /// The user name, in its original case.
     pub name: String,
-    /// The organisation's name, which may be another one by now.
+    /// The organization's current name, which may differ from the configured one.
     pub organization: String,
-    /// Their teams there: the names, and those in URLs.
+    /// The names and slugs of the user's teams in the organization.
     pub teams: Vec<String>,
 }
 
 impl Member {
-    /// Whose token it is.
+    /// Returns the member who owns `token`.
     ///
     /// # Errors
-    /// It is nobody's, or that of somebody else; or GitHub can't be asked now.
+    /// Fails if the token is invalid, its user is not a member, or GitHub is unavailable.
     pub fn find(request: &Request<'_>, config: &Config, token: &str) -> Result<Self, Refusal> {
         if token.is_empty() || !token.chars().all(|c| c.is_ascii_graphic()) {
-            return Err(LOGIN_DENIED.because("what was shown is no token of GitHub"));
+            return Err(LOGIN_DENIED.because("the GitHub token is malformed"));
         }
         let get = |path: &str| {
             let found = ask(request, config, path, Some(token))?;
             found.ok_or(
-                LOGIN_DENIED.because("GitHub doesn't know the token, or doesn't let it read this"),
+                LOGIN_DENIED.because("GitHub rejected the token, or the token lacks the required scope"),
             )
         };
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -56,7 +56,7 @@ impl Member {
             Ok(goes_on && organization.is_none())
         })?;
         let organization = organization
-            .ok_or(LOGIN_DENIED.because("the user isn't a member of the organisation"))?;
+            .ok_or(LOGIN_DENIED.because("the user is not a member of the organization"))?;
         let mut teams = Vec::new();
         pages(|page| {
             let found = get(&format!("user/teams?{page}"))?;
@@ -76,17 +76,17 @@ impl Member {
     }
 }
 
-/// Goes on from page to page for as long as it is told to. One may be shorter than asked for and not be the last.
+/// Calls `read` for each page until it returns false. A short page is not necessarily the last.
 fn pages(mut read: impl FnMut(&str) -> Result<bool, Refusal>) -> Result<(), Refusal> {
     for page in 1..=GITHUB_PAGES_MAX {
         if !read(&format!("per_page={GITHUB_PAGE_ROWS}&page={page}"))? {
             return Ok(());
         }
     }
-    Err(LOGIN_DENIED.because("the user has more organisations or teams than are looked at"))
+    Err(LOGIN_DENIED.because("the user has too many organizations or teams to check"))
 }
 
-/// What there is at a path of the API; `None`: nothing for this token.
+/// Fetches an API path. Returns `None` if it does not exist or the token has no access.
 pub(super) fn ask(
     request: &Request<'_>,
     config: &Config,
@@ -96,7 +96,7 @@ pub(super) fn ask(
     let header = |name: &str, value: &str| (name.to_owned(), Zeroizing::new(value.to_owned()));
     let mut headers = vec![
         header("accept", "application/vnd.github+json"),
-        // Who doesn't say what it is gets no answer.
+        // GitHub rejects requests without a user agent.
         header("user-agent", "tenure"),
     ];
     if let Some(token) = token {
@@ -111,7 +111,7 @@ pub(super) fn ask(
     })?;
     let body = serde_json::from_slice::<Value>(body).ok();
     let message = body.as_ref().and_then(|body| body["message"].as_str());
-    // Whoever has asked too often is refused by the same status as who may not ask.
+    // GitHub uses the same status for rate limiting and for denied access.
     let is_limited = message.is_some_and(|text| {
         let text = text.to_lowercase();
         ASKED_TOO_OFTEN.iter().any(|words| text.contains(words))
@@ -125,5 +125,5 @@ pub(super) fn ask(
 
 fn unknown_answer() -> Refusal {
     UNREACHABLE
-        .because("GitHub has been asked too often with this token, or what answers isn't its API")
+        .because("GitHub rate-limited this token, or returned an unexpected response")
 }

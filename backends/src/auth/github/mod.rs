@@ -1,4 +1,5 @@
-//! github: members of an organisation on GitHub, who show a personal token. Their names and teams say what they may.
+//! The GitHub auth method: members of an organization log in with a personal access token. Their
+//! user names and teams map to policies.
 
 mod config;
 mod map;
@@ -31,7 +32,7 @@ use crate::{
 const TOKEN: Field = Field::new(
     "token",
     FieldKind::Text,
-    "A personal access token of GitHub, with the scope read:org.",
+    "GitHub personal access token with the read:org scope.",
 )
 .required()
 .secret();
@@ -42,14 +43,15 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Auth,
     version: None,
     built_in: false,
-    help: "Gives tokens to the members of an organisation on GitHub, who show a personal access token. Policies are \
-           those of the configuration, of their teams and of their names. GitHub is asked again at each renewal.",
+    help: "Authenticates members of a GitHub organization with a personal access token. \
+         Tokens get the policies from the configuration and from the user's team and user \
+         mappings. Each renewal checks with GitHub again.",
     endpoints: &[
         Endpoint::new(
             Verb::Read,
             "config",
             config::read,
-            "Reads which organisation it is, and what tokens are to be.",
+            "Read the organization and token settings.",
         ),
         Endpoint {
             fields: &token_fields::behind::<{ config::FIELDS.len() + token_fields::COUNT }>(
@@ -60,20 +62,20 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "config",
                 config::write,
-                "Says which organisation it is, or changes what is given.",
+                "Configure the organization and token settings. Omitted fields keep their values.",
             )
         },
         Endpoint::new(
             Verb::List,
             "map/teams",
             map::list::<Team>,
-            "Lists the teams that have policies.",
+            "List the teams that have a policy mapping.",
         ),
         Endpoint::new(
             Verb::Read,
             "map/teams/{name}",
             map::read::<Team>,
-            "Reads the policies of a team.",
+            "Read a team's policies.",
         ),
         Endpoint {
             fields: &[map::VALUE],
@@ -82,26 +84,27 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "map/teams/{name}",
                 map::write::<Team>,
-                "Gives policies to a team, by its name or the one in its URL; \"default\": to all members.",
+                "Map a team, by name or slug, to policies. The name \"default\" applies to \
+                 all members.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "map/teams/{name}",
             map::delete::<Team>,
-            "Takes its policies from a team.",
+            "Delete a team's policy mapping.",
         ),
         Endpoint::new(
             Verb::List,
             "map/users",
             map::list::<User>,
-            "Lists the users who have policies.",
+            "List the users that have a policy mapping.",
         ),
         Endpoint::new(
             Verb::Read,
             "map/users/{name}",
             map::read::<User>,
-            "Reads the policies of a user.",
+            "Read a user's policies.",
         ),
         Endpoint {
             fields: &[map::VALUE],
@@ -110,19 +113,19 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "map/users/{name}",
                 map::write::<User>,
-                "Gives policies to a user; \"default\": to all members.",
+                "Map a user to policies. The name \"default\" applies to all members.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "map/users/{name}",
             map::delete::<User>,
-            "Takes their policies from a user.",
+            "Delete a user's policy mapping.",
         ),
         Endpoint {
             fields: &[TOKEN],
             caller: Caller::Anybody,
-            ..Endpoint::new(Verb::Write, "login", log_in, "Gives a token.")
+            ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
         },
     ],
     no_such_path: NO_SUCH_PATH,
@@ -136,7 +139,7 @@ const LOGINS: Logins = Logins {
     renew,
 };
 
-/// What GitHub is asked with at a renewal, and who it was.
+/// The data stored with a token for renewal: the GitHub token and its user.
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 struct Renewal {
@@ -144,7 +147,7 @@ struct Renewal {
     token: String,
     #[prost(string, tag = "2")]
     user: String,
-    /// Whose token it is: no other server is shown it.
+    /// The GitHub server that issued the token. The token is never sent to another server.
     #[prost(string, tag = "3")]
     server: String,
 }
@@ -159,8 +162,8 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// The user may have left, the token may have ended, and policies may have changed. Whoever has another name by now is
-/// another one here.
+/// Checks with GitHub again: the user may have left, the GitHub token may be invalid, or policies
+/// may have changed. A renamed user counts as a different user.
 fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, Refusal> {
     let gone = || Refusal::from(TokenError::from(Precondition::NoLogin));
     let renewal = Renewal::decode(renewal).map_err(|_| gone())?;

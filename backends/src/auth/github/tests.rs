@@ -1,4 +1,4 @@
-//! Members of an organisation who log in, at a GitHub that is played here.
+//! Tests of GitHub logins against a mock GitHub API.
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
@@ -9,10 +9,10 @@ use crate::{question::HttpsRequest, testing::*};
 
 const LOGIN: &str = "auth/gh/login";
 const CONFIG: &str = "auth/gh/config";
-/// The organisation's.
+/// The organization's ID.
 const ID: u64 = 42;
 
-/// What GitHub answers by path, with pages after each other. It has more organisations and teams than fit on one.
+/// A mock GitHub API with paginated responses by path. Organizations and teams span several pages.
 #[derive(Clone, Default)]
 struct GitHub(Rc<RefCell<Play>>);
 
@@ -23,7 +23,8 @@ struct Play {
 }
 
 impl GitHub {
-    /// Knows ann, who is in the organisation's teams "Site Ops" and "billing", and in one of another organisation.
+    /// Creates a mock with the user ann, who is in the organization's teams "Site Ops" and
+    /// "billing", and in a team of another organization.
     fn new() -> Self {
         let github = Self::default();
         let org = |id: u64, login: &str| json!({ "id": id, "login": login });
@@ -62,7 +63,7 @@ impl GitHub {
     }
 }
 
-/// With the method at auth/gh, for the organisation acme.
+/// Returns a cluster with the auth method at `auth/gh`, configured for the organization acme.
 fn world(seed: u64) -> (TestCluster, GitHub) {
     let (mut world, github) = (TestCluster::new(seed), GitHub::new());
     let played = github.clone();
@@ -86,7 +87,8 @@ fn token(world: &mut TestCluster, token: &str) -> Result<TokenId, Refusal> {
     Ok(world.log_in(LOGIN, json!({ "token": token }))?.id)
 }
 
-/// The row `github`. The organisation and a team are on second pages; a team of another organisation gives nothing.
+/// Covers "github" in `docs/semantics.md`. The organization and one team are on second pages. A
+/// team of another organization grants nothing.
 #[test]
 fn members_get_what_their_teams_and_names_have() {
     let (mut world, github) = world(1);
@@ -118,21 +120,21 @@ fn who_is_no_member_gets_nothing() {
             "{text}"
         );
     }
-    // Without the scope that it takes.
+    // The token lacks the required scope.
     github.say(
         "user/teams",
         403,
         vec![json!({ "message": "Resource not accessible" })],
     );
     assert_eq!(reason(token(&mut world, "ghp_ann")), "PERMISSION_DENIED");
-    // Another organisation has taken the name.
+    // Another organization has taken the name.
     github.say(
         "user/orgs",
         200,
         vec![json!([{ "id": 43, "login": "acme" }])],
     );
     assert_eq!(reason(token(&mut world, "ghp_ann")), "PERMISSION_DENIED");
-    // One that goes on for ever.
+    // The list of organizations never ends.
     github.say(
         "user/orgs",
         200,
@@ -170,7 +172,7 @@ fn a_github_that_can_not_be_asked_refuses_nobody() {
     assert_eq!(reason(token(&mut world, "ghp_ann")), "SYSTEM_UNREACHABLE");
 }
 
-/// The row `github renewal`.
+/// Covers "github renewal" in `docs/semantics.md`.
 #[test]
 fn github_is_asked_again_at_each_renewal() {
     let (mut world, github) = world(4);
@@ -208,7 +210,8 @@ fn github_is_asked_again_at_each_renewal() {
     assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");
 }
 
-/// The id of the organisation is somebody else's on another server, and what users have shown is for the old one.
+/// After `base_url` changes, neither the organization ID nor users' GitHub tokens are used with the
+/// new server.
 #[test]
 fn another_server_knows_nobody_of_the_old_one() {
     let (mut world, _github) = world(6);
@@ -222,7 +225,7 @@ fn another_server_knows_nobody_of_the_old_one() {
     let mut given = moved;
     given["organization_id"] = json!(77);
     world.write(CONFIG, given).unwrap();
-    // Nothing was asked: that would have failed.
+    // The new server is unreachable, so this error shows that it was not contacted.
     assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");
 }
 
@@ -250,7 +253,7 @@ fn teams_users_and_the_organisation_are_managed() {
     let root = world.write("auth/gh/map/users/ann", json!({ "value": "root" }));
     assert!(root.err().unwrap().to_string().starts_with("value: "));
 
-    // The id is that of the organisation that is named.
+    // Changing the organization fetches its ID again.
     github.say("orgs/other", 404, vec![json!({ "message": "Not Found" })]);
     for (config, field) in [
         (json!({ "organization": "other" }), "organization_id"),

@@ -1,4 +1,4 @@
-//! What the token of a service account says of itself.
+//! The claims of a service account token.
 
 use serde_json::Value;
 use tenure_core::{
@@ -8,40 +8,41 @@ use tenure_core::{
 
 use crate::{limits::CLOCKS_APART_SECONDS_MAX, refusals::LOGIN_DENIED};
 
-/// Who somebody is in a cluster.
+/// The identity of a Kubernetes service account.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ServiceAccount {
-    /// Its namespace.
+    /// The namespace.
     #[prost(string, tag = "1")]
     pub namespace: String,
-    /// Its name there.
+    /// The name within the namespace.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// Its own id: an account that is made anew under the same name has another one.
+    /// The UID. An account that is recreated with the same name gets a new one.
     #[prost(string, tag = "3")]
     pub uid: String,
-    /// The name of the secret that holds its token, if one does.
+    /// The name of the Secret that holds the token, if any.
     #[prost(string, tag = "4")]
     pub secret: String,
 }
 
 /// The claims of a token.
 pub struct Claims {
-    /// Whom it is of.
+    /// The token's service account.
     pub account: ServiceAccount,
-    /// Whom it is meant for.
+    /// The `aud` claim.
     pub audiences: Vec<String>,
-    /// Who made it.
+    /// The `iss` claim.
     pub issuer: String,
-    /// From when and until when it is good, in seconds.
+    /// The `nbf` and `exp` claims, if present.
     not_before: Option<Seconds>,
     expires: Option<Seconds>,
 }
 
-/// A time as tokens have it; `None`: it is none.
+/// A Unix time in seconds, or `None` if the claim is malformed.
 type Seconds = Option<u64>;
 
-/// The claims of a token whose signature nobody has checked. Whoever acts on them asks the cluster first.
+/// Parses a token's claims without verifying its signature. The caller must review the token with
+/// Kubernetes before trusting them.
 pub fn unproven(jwt: &str) -> Option<Claims> {
     let is_compact = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let claims = jsonwebtoken::dangerous::insecure_decode_claims(jwt);
@@ -49,7 +50,8 @@ pub fn unproven(jwt: &str) -> Option<Claims> {
 }
 
 impl Claims {
-    /// Reads them: tokens of pods have them under one name, and those that secrets hold one by one.
+    /// Parses the claims. Projected tokens nest them under `kubernetes.io`; legacy Secret tokens
+    /// use flat names.
     pub fn read(claims: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let of_pod = &claims["kubernetes.io"];
@@ -84,8 +86,9 @@ impl Claims {
         })
     }
 
-    /// Whether the token is good now, which the cluster says of those that it is asked about. One without an end
-    /// isn't: nothing here would learn that its account is gone.
+    /// Checks the token's validity period, for tokens that Kubernetes does not review. A token
+    /// without an expiry time is rejected, because it would stay valid after its account is
+    /// deleted.
     pub fn check_times(&self, now: UnixMillis) -> Result<(), Refusal> {
         let apart = Ttl::from_seconds(CLOCKS_APART_SECONDS_MAX).unwrap_or(Ttl::ZERO);
         let at = |seconds: u64| UnixMillis::new(seconds.saturating_mul(1_000));
@@ -99,13 +102,14 @@ impl Claims {
             true => Ok(()),
             false => {
                 Err(LOGIN_DENIED
-                    .because("the token of the service account has ended, or has no end"))
+                    .because("the service account token has expired, is not yet valid, or has no \
+                         expiry time"))
             }
         }
     }
 }
 
-/// Some write them with a point.
+/// Parses a time claim, which some issuers write as a floating-point number.
 fn seconds(time: &Value) -> Seconds {
     let whole = time.as_f64().filter(|time| (0.0..1e15).contains(time));
     time.as_u64().or(whole.map(|time| time as u64))

@@ -1,4 +1,4 @@
-//! How the cluster is asked whose a token is.
+//! The Kubernetes auth configuration, which determines how tokens are verified.
 
 use serde_json::json;
 use tenure_core::refusal::Refusal;
@@ -17,40 +17,43 @@ use crate::{
 const HOST: Field = Field::new(
     "kubernetes_host",
     FieldKind::Text,
-    "Where the cluster's API is: https://host:port. Not given: pem_keys alone tell whose a token is.",
+    "URL of the Kubernetes API server, such as https://host:port. If omitted, tokens are \
+     verified only with pem_keys.",
 );
 const AUTHORITIES: Field = Field::new(
     "kubernetes_ca_cert",
     FieldKind::Text,
-    "Who may have signed the certificate of that API, in PEM; none: those that the pod of Tenure knows, or else whom \
-     the system trusts.",
+    "PEM-encoded CA certificates for verifying the API server. Defaults to the CA \
+     certificate of Tenure's pod, or else the system trust store.",
 );
 const REVIEWER: Field = Field::new(
     "token_reviewer_jwt",
     FieldKind::Text,
-    "The token by which the cluster lets others be reviewed; none: that of the pod of Tenure, or else the one that is \
-     reviewed.",
+    "Service account token for calling the TokenReview API. Defaults to the token of \
+     Tenure's pod, or else the token under review.",
 )
 .secret();
 const KEYS: Field = Field::new(
     "pem_keys",
     FieldKind::Texts,
-    "Public keys or certificates in PEM, one of which must have signed each token.",
+    "PEM-encoded public keys or certificates. If set, each token must be signed by one of them.",
 );
 const ISSUER: Field = Field::new(
     "issuer",
     FieldKind::Text,
-    "Who tokens must say to be made by, unless that isn't checked; none: kubernetes/serviceaccount.",
+    "Required issuer of tokens, if disable_iss_validation is false. Defaults to \
+     kubernetes/serviceaccount.",
 );
 const ANY_ISSUER: Field = Field::new(
     "disable_iss_validation",
     FieldKind::Bool,
-    "Whether that isn't checked, which is the default: the cluster knows its own tokens.",
+    "Whether to skip the issuer check. Defaults to true, because Kubernetes validates its \
+     own tokens.",
 );
 const NOT_OF_POD: Field = Field::new(
     "disable_local_ca_jwt",
     FieldKind::Bool,
-    "Whether nothing is taken from the pod of Tenure.",
+    "If true, the CA certificate and service account token of Tenure's pod are not used.",
 );
 
 pub(super) const FIELDS: &[Field] = &[
@@ -63,14 +66,14 @@ pub(super) const FIELDS: &[Field] = &[
     NOT_OF_POD,
 ];
 
-/// What tokens that secrets hold have always said.
+/// The issuer of legacy Secret-based tokens.
 const ISSUER_DEFAULT: &str = "kubernetes/serviceaccount";
 
 /// The configuration.
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Config {
-    /// A URL; empty: the keys alone tell.
+    /// The API server's URL. If empty, only the keys verify tokens.
     #[prost(string, tag = "1")]
     pub host: String,
     #[prost(string, tag = "2")]
@@ -100,7 +103,7 @@ impl Config {
         match !self.checks_issuer || claims.issuer == issuer {
             true => Ok(()),
             false => Err(LOGIN_DENIED
-                .because("the token is of another issuer than that of the configuration")),
+                .because("the token's issuer does not match the configured issuer")),
         }
     }
 }
@@ -123,17 +126,17 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let text = |field| Ok::<_, Refusal>(request.text(field)?.unwrap_or_default());
     let keys = request.texts(&KEYS)?.unwrap_or_default();
     if keys.len() > KUBERNETES_KEYS_MAX {
-        let problem = format!("at most {KUBERNETES_KEYS_MAX} keys");
+        let problem = format!("must contain at most {KUBERNETES_KEYS_MAX} keys");
         return Err(Refusal::argument(KEYS.name, problem));
     }
     if keys.iter().any(|pem| signature::key(pem).is_none()) {
-        let problem = "each is a public key or a certificate in PEM: RSA, P-256 or P-384";
+        let problem = "each entry must be a PEM-encoded RSA, P-256 or P-384 public key or certificate";
         return Err(Refusal::argument(KEYS.name, problem));
     }
     let config = Config {
         host: match text(&HOST)?.as_str() {
             "" if keys.is_empty() => {
-                let problem = "it is needed where there are no pem_keys";
+                let problem = "is required unless pem_keys is set";
                 return Err(Refusal::argument(HOST.name, problem));
             }
             "" => String::new(),
@@ -147,7 +150,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         ignores_pod: request.boolean(&NOT_OF_POD)?.unwrap_or_default(),
     };
     if !config.reviewer.chars().all(|c| c.is_ascii_graphic()) {
-        return Err(Refusal::argument(REVIEWER.name, "no token"));
+        return Err(Refusal::argument(REVIEWER.name, "is not a valid token"));
     }
     request.put("", &config)?;
     Ok(Reply::default())

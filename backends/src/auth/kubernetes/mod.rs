@@ -1,5 +1,5 @@
-//! kubernetes: service accounts, who show the token that their pod has. The cluster is asked whose it is, or the
-//! cluster's keys tell.
+//! The Kubernetes auth method: pods log in with their service account token. The token is verified
+//! with the TokenReview API, the cluster's public keys, or both.
 
 mod claims;
 mod config;
@@ -28,11 +28,11 @@ use crate::{
     unsupported::Unsupported,
 };
 
-const ROLE: Field = Field::new("role", FieldKind::Text, "The role to log in for.").required();
+const ROLE: Field = Field::new("role", FieldKind::Text, "Role to log in with.").required();
 const JWT: Field = Field::new(
     "jwt",
     FieldKind::Text,
-    "The token of the service account, as its pod has it.",
+    "The pod's service account token.",
 )
 .required()
 .secret();
@@ -52,14 +52,15 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Auth,
     version: None,
     built_in: false,
-    help: "Gives tokens to service accounts of a Kubernetes cluster. A pod shows the token that it has been given; \
-           the cluster is asked whose it is, and roles say which accounts they are for.",
+    help: "Authenticates Kubernetes service accounts. A pod presents its service account \
+         token, which is verified with the Kubernetes cluster. Roles define which service \
+         accounts may log in.",
     endpoints: &[
         Endpoint::new(
             Verb::Read,
             "config",
             config::read,
-            "Reads how the cluster is asked.",
+            "Read the Kubernetes configuration.",
         ),
         Endpoint {
             fields: config::FIELDS,
@@ -68,20 +69,21 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "config",
                 config::write,
-                "Says how the cluster is asked. What isn't given has its default, whatever it was before.",
+                "Replace the Kubernetes configuration. Omitted fields are reset to their \
+                 defaults.",
             )
         },
         Endpoint::new(
             Verb::List,
             "role",
             role::list,
-            "Lists the names of all roles.",
+            "List all roles.",
         ),
         Endpoint::new(
             Verb::Read,
             "role/{name}",
             role::read,
-            "Reads whom a role is for, and what their tokens are to be.",
+            "Read a role's bindings and token settings.",
         ),
         Endpoint {
             fields: &token_fields::behind::<{ role::FIELDS.len() + token_fields::COUNT }>(
@@ -97,19 +99,19 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "role/{name}",
                 role::write,
-                "Makes a role, or changes what is given.",
+                "Create or update a role. Omitted fields keep their values.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "role/{name}",
             role::delete,
-            "Deletes a role, whose tokens can't be renewed any more.",
+            "Delete a role. Its tokens can no longer be renewed.",
         ),
         Endpoint {
             fields: &[ROLE, JWT],
             caller: Caller::Anybody,
-            ..Endpoint::new(Verb::Write, "login", log_in, "Gives a token.")
+            ..Endpoint::new(Verb::Write, "login", log_in, "Log in and receive a token.")
         },
     ],
     no_such_path: NO_SUCH_PATH,
@@ -121,23 +123,25 @@ pub static BACKEND: Backend = Backend {
     periodic: None,
 };
 
-/// What a renewal is judged by: the service account's own token may have ended long before.
+/// The data stored with a token for renewal. The service account token may expire long before a
+/// renewal.
 #[derive(prost::Message)]
 struct Renewal {
     #[prost(string, tag = "1")]
     role: String,
     #[prost(message, required, tag = "2")]
     account: ServiceAccount,
-    /// Whom its token was meant for.
+    /// The audiences of the service account token.
     #[prost(string, repeated, tag = "3")]
     audiences: Vec<String>,
-    /// The cluster that was asked: in another one the account is another one.
+    /// The Kubernetes host that verified the token. The same account name in another cluster is a
+    /// different account.
     #[prost(string, tag = "4")]
     cluster: String,
 }
 
-/// Whatever is wrong with a token that could be one, the cluster is asked first: neither the answer nor its time
-/// tells which roles there are, and for whom.
+/// Logs in. A well-formed token is always reviewed before the role is checked, so that neither the
+/// response nor its timing reveals which roles exist or whom they allow.
 fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let config = request.get::<Config>("")?.ok_or(NOT_CONFIGURED)?;
     let jwt = Zeroizing::new(request.text(&JWT)?.unwrap_or_default());
@@ -147,7 +151,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         false => signature::proven(&jwt, &config.keys),
     };
     let claims = claims.ok_or(LOGIN_DENIED.because(
-        "what was shown isn't the token of a service account, or none of pem_keys has signed it",
+        "the JWT is not a service account token, or is not signed by any key in pem_keys",
     ))?;
     let found = request.get::<Role>(&role)?;
     let audience = found.as_ref().map_or("", |role| role.audience.as_str());
@@ -156,7 +160,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         false => review::check(request, &config, &jwt, &claims, audience)?,
     }
     config.check_issuer(&claims)?;
-    let found = found.ok_or(LOGIN_DENIED.because("there is no such role of kubernetes"))?;
+    let found = found.ok_or(LOGIN_DENIED.because("the Kubernetes auth role does not exist"))?;
     found.check(&claims.account)?;
     found.check_audience(&claims.audiences)?;
     Ok(Reply {
@@ -173,7 +177,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// The role may have changed: whom it is for, and what their tokens are to be.
+/// Renews a token against the role's current bindings and token settings.
 fn renew(request: &mut Request<'_>, renewal: &[u8]) -> Result<Login, Refusal> {
     let gone = || TokenError::from(Precondition::NoLogin);
     let known = Renewal::decode(renewal).map_err(|_| gone())?;

@@ -1,4 +1,4 @@
-//! Asks a cluster whose a token is (TokenReview).
+//! Verifies a token with the Kubernetes TokenReview API.
 
 use serde_json::{Value, json};
 use tenure_core::refusal::Refusal;
@@ -13,7 +13,8 @@ use crate::{
 
 const PATH: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
 
-/// Whether the cluster knows this token, and of whom it says to be. That we may not ask is no fault of who logs in.
+/// Checks that Kubernetes accepts the token and that its identity matches the claims. If Tenure's
+/// own reviewer token is rejected, the error is "unavailable" rather than a denied login.
 pub fn check(
     request: &Request<'_>,
     config: &Config,
@@ -30,7 +31,7 @@ pub fn check(
         reviewer => Some(reviewer),
     };
     let audiences = match audience {
-        // The API doesn't know a token for others otherwise.
+        // Without this, the API rejects a token that was issued for other audiences.
         "" => json!(claims.audiences),
         audience => json!([audience]),
     };
@@ -58,20 +59,20 @@ pub fn check(
         200 | 201 => serde_json::from_slice::<Value>(body).ok(),
         401 | 403 if own.is_none() => {
             return Err(LOGIN_DENIED.because(
-                "the cluster doesn't know the token, or doesn't let its account review tokens, and there is no \
-                 token_reviewer_jwt",
+                "Kubernetes rejected the token, or its service account may not review \
+                 tokens and token_reviewer_jwt is not set",
             ));
         }
         401 | 403 => {
             return Err(UNREACHABLE.because(
-                "the cluster doesn't let Tenure review tokens: token_reviewer_jwt has ended, or its account isn't \
-                 bound to system:auth-delegator",
+                "Kubernetes denied Tenure's TokenReview request: token_reviewer_jwt is no \
+                 longer valid, or its service account is not bound to system:auth-delegator",
             ));
         }
         _ => None,
     };
     let body =
-        body.ok_or(UNREACHABLE.because("the cluster doesn't answer a TokenReview with one"))?;
+        body.ok_or(UNREACHABLE.because("Kubernetes returned an invalid response to the TokenReview request"))?;
     let (said, account) = (&body["status"], &claims.account);
     let username = format!(
         "system:serviceaccount:{}:{}",
@@ -83,7 +84,7 @@ pub fn check(
     match is_known {
         true => Ok(()),
         false => {
-            Err(LOGIN_DENIED.because("the cluster doesn't know the token of the service account"))
+            Err(LOGIN_DENIED.because("Kubernetes did not authenticate the service account token"))
         }
     }
 }

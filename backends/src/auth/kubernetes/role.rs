@@ -1,4 +1,4 @@
-//! Roles: which service accounts they are for, and what their tokens are to be.
+//! Kubernetes auth roles: the service accounts that may log in, and their token settings.
 
 use serde_json::json;
 use tenure_core::{refusal::Refusal, token::matches_glob};
@@ -16,30 +16,32 @@ use crate::{
 const NAMES: Field = Field::new(
     "bound_service_account_names",
     FieldKind::Texts,
-    "Names of the service accounts that it is for. A * stands for any text; alone: all.",
+    "Names of the service accounts that may log in. * is a wildcard; a single * allows all names.",
 );
 const NAMESPACES: Field = Field::new(
     "bound_service_account_namespaces",
     FieldKind::Texts,
-    "Namespaces that they are in, written in the same way.",
+    "Namespaces of the service accounts that may log in. * is a wildcard; a single * allows \
+     all namespaces.",
 );
 const AUDIENCE: Field = Field::new(
     "audience",
     FieldKind::Text,
-    "Whom their tokens must be meant for; none: anybody.",
+    "Audience that service account tokens must have. If empty, any audience is accepted.",
 );
 const BY_UID: &str = "serviceaccount_uid";
 const BY_NAME: &str = "serviceaccount_name";
 const ALIAS: Field = Field::new(
     "alias_name_source",
     FieldKind::Choice(&[BY_UID, BY_NAME]),
-    "By what their entities are found: \"serviceaccount_uid\", which is the default, or \"serviceaccount_name\", that \
-     is <namespace>/<name>, which an account that is made anew has again.",
+    "Source of the entity alias name: \"serviceaccount_uid\" (the default), or \
+     \"serviceaccount_name\" for <namespace>/<name>, which stays the same if the account is \
+     recreated.",
 );
 
 pub(super) const FIELDS: [Field; 5] = [NAMES, NAMESPACES, AUDIENCE, ALIAS, OLD_NUM_USES];
 
-/// A role.
+/// A stored role.
 #[derive(prost::Message)]
 pub(super) struct Role {
     #[prost(string, repeated, tag = "1")]
@@ -48,7 +50,7 @@ pub(super) struct Role {
     namespaces: Vec<String>,
     #[prost(string, tag = "3")]
     pub audience: String,
-    /// Whether entities are found by namespace and name.
+    /// Whether the entity alias is `namespace/name` instead of the UID.
     #[prost(bool, tag = "4")]
     pub is_named_by_account: bool,
     #[prost(message, required, tag = "5")]
@@ -60,13 +62,13 @@ impl Record for Role {
 }
 
 impl Role {
-    /// Whether it is for this service account.
+    /// Checks that the role allows this service account.
     pub fn check(&self, account: &ServiceAccount) -> Result<(), Refusal> {
         let fits = |globs: &[String], name: &str| globs.iter().any(|glob| matches_glob(glob, name));
         match fits(&self.names, &account.name) && fits(&self.namespaces, &account.namespace) {
             true => Ok(()),
             false => Err(LOGIN_DENIED
-                .because("the role isn't for this service account, or not in its namespace")),
+                .because("the role does not allow this service account name or namespace")),
         }
     }
 
@@ -74,13 +76,13 @@ impl Role {
         match self.audience.is_empty() || audiences.contains(&self.audience) {
             true => Ok(()),
             false => {
-                Err(LOGIN_DENIED.because("the token isn't meant for the audience of the role"))
+                Err(LOGIN_DENIED.because("the token's audience does not match the role's audience"))
             }
         }
     }
 }
 
-/// Names of roles are the same in any case.
+/// Returns the canonical form of a role name. Role names are case-insensitive.
 pub(super) fn spelled(name: &str) -> String {
     name.to_lowercase()
 }
@@ -128,9 +130,9 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
             *kept = names;
         }
         let problem = match kept.len() {
-            0 => "it is needed: * stands for all",
+            0 => "this field is required; use * to allow all",
             2.. if kept.iter().any(|name| name == "*") => {
-                "a * stands for all, and has no others beside it"
+                "* allows all and cannot be combined with other values"
             }
             _ => continue,
         };

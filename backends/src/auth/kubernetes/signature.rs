@@ -1,4 +1,4 @@
-//! The cluster's own keys, by which its tokens are known without asking it.
+//! Verifies tokens with the cluster's public keys, without calling Kubernetes.
 
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode};
 use serde_json::Value;
@@ -6,14 +6,14 @@ use serde_json::Value;
 use super::claims::Claims;
 use crate::limits::CLUSTER_KEY_BYTES_MAX;
 
-/// What a PEM may hold.
+/// The accepted PEM labels.
 const PUBLIC: [&str; 3] = ["PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"];
 
-/// The key in this PEM, or of the certificate there, and what a cluster signs with such a key: that is never left to
-/// the token.
+/// Returns the public key in a PEM key or certificate, and its signature algorithms. The algorithm
+/// is derived from the key, never from the token.
 pub fn key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
-    // A private key has no business here. The library reads what is nested without a bound, so a long text could take
-    // the whole stack.
+    // Reject private keys. Also limit the size, because the library parses nested DER recursively
+    // and could overflow the stack.
     let begins = |kind: &str| {
         pem.trim_start()
             .starts_with(&format!("-----BEGIN {kind}-----"))
@@ -24,7 +24,7 @@ pub fn key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
         return Some((key, &[Algorithm::RS256]));
     }
     let key = DecodingKey::from_ec_pem(pem).ok()?;
-    // A point on the curve, and a byte that says how it is written.
+    // The length of an uncompressed curve point, including its format byte.
     let algorithms: &[Algorithm] = match key.try_get_as_bytes().ok()?.len() {
         65 => &[Algorithm::ES256],
         97 => &[Algorithm::ES384],
@@ -33,8 +33,8 @@ pub fn key(pem: &str) -> Option<(DecodingKey, &'static [Algorithm])> {
     Some((key, algorithms))
 }
 
-/// The claims of a token that one of these keys has signed. Times and names in it are still to be judged: the
-/// library would ask the clock of this machine.
+/// Returns the claims of a token signed by one of `keys`. The caller must check the times and
+/// audience, because the library would use the local clock instead of cluster time.
 pub fn proven(jwt: &str, keys: &[String]) -> Option<Claims> {
     let claims = keys
         .iter()

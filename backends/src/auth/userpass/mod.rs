@@ -1,4 +1,4 @@
-//! userpass: users with passwords. Names are the same in any case.
+//! The userpass auth method: users log in with a password. User names are case-insensitive.
 
 mod password;
 
@@ -34,16 +34,16 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Auth,
     version: None,
     built_in: false,
-    help: "Gives tokens to users who know their password. Names are the same in any case. After five wrong \
-           passwords in a row a name is locked for 15 minutes, unless `user_lockout_config` says otherwise, or \
-           until the user is unlocked or given a new password.",
+    help: "Authenticates users with a username and password. Usernames are case-insensitive. \
+         After five consecutive failed logins, a user is locked out for 15 minutes, or until \
+         unlocked or given a new password; `user_lockout_config` changes this.",
     endpoints: &[
-        Endpoint::new(Verb::List, "users", list, "Lists the names of all users."),
+        Endpoint::new(Verb::List, "users", list, "List all users."),
         Endpoint::new(
             Verb::Read,
             "users/{name}",
             read,
-            "Reads what the tokens of a user are to be.",
+            "Read a user's token settings.",
         ),
         Endpoint {
             fields: &token_fields::behind::<{ 1 + token_fields::COUNT }>(&[PASSWORD]),
@@ -57,14 +57,15 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "users/{name}",
                 write,
-                "Makes a user, who needs a password, or changes what is given.",
+                "Create or update a user. A new user requires a password. Omitted fields \
+                 keep their values.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "users/{name}",
             delete,
-            "Deletes a user, whose tokens can't be renewed any more.",
+            "Delete a user. The user's tokens can no longer be renewed.",
         ),
         Endpoint {
             fields: &[PASSWORD.required()],
@@ -73,7 +74,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "users/{name}/password",
                 write_password,
-                "Changes the password of a user.",
+                "Change a user's password.",
             )
         },
         Endpoint {
@@ -82,13 +83,14 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "users/{name}/policies",
                 write_policies,
-                "Changes the policies of a user: tokens with other ones can't be renewed any more.",
+                "Change a user's policies. Tokens with different policies can no longer be \
+                 renewed.",
             )
         },
         Endpoint {
             fields: &[PASSWORD.required()],
             caller: Caller::Anybody,
-            ..Endpoint::new(Verb::Write, "login/{name}", log_in, "Gives a token.")
+            ..Endpoint::new(Verb::Write, "login/{name}", log_in, "Log in and receive a token.")
         },
     ],
     no_such_path: NO_SUCH_PATH,
@@ -102,11 +104,11 @@ const LOGINS: Logins = Logins {
     refusal: wrong_credentials("invalid username or password"),
 };
 
-/// A user.
+/// A stored user.
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 struct User {
-    /// `None`: no password is right.
+    /// If `None`, every password is rejected.
     #[prost(message, optional, tag = "1")]
     password: Option<Hashed>,
     #[prost(message, required, tag = "2")]
@@ -129,14 +131,14 @@ fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
     Ok(find(scope)?.is_some())
 }
 
-/// An empty one is none.
+/// Returns the request's password. An empty password counts as absent.
 fn password(request: &Request<'_>) -> Result<Option<Secret<String>>, Refusal> {
     let password = request.secret(&PASSWORD)?;
     Ok(password.filter(|password| !password.expose().is_empty()))
 }
 
 fn no_password() -> Refusal {
-    Refusal::argument(PASSWORD.name, "it is needed")
+    Refusal::argument(PASSWORD.name, "this field is required")
 }
 
 fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
@@ -160,7 +162,7 @@ fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     }
     let mut user = found.unwrap_or_default();
     user.token.change(request)?;
-    // Last: what is wrong with the other fields is told before anything is computed.
+    // Hash last, so that errors in other fields are reported before the slow computation.
     if let Some(password) = password {
         user.password = Some(Hashed::new(request, &password)?);
         request.unlock(&name);
@@ -182,9 +184,9 @@ fn write_policies(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     put(request, &name, &user)
 }
 
-/// The user, who must be there to be changed.
+/// Returns the user to update, which must exist.
 fn known(request: &Request<'_>) -> Result<User, Refusal> {
-    find(request)?.ok_or_else(|| Refusal::invalid("there is no such user"))
+    find(request)?.ok_or_else(|| Refusal::invalid("the user does not exist"))
 }
 
 fn put(request: &mut Request<'_>, name: &str, user: &User) -> Result<Reply, Refusal> {
@@ -198,7 +200,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     request.claim(&name, user.is_some())?;
     let kept = user.as_ref().and_then(|user| user.password.clone());
     let is_right = (kept.unwrap_or_else(Hashed::of_nobody)).is_of(request, &password)?;
-    // Who doesn't exist is refused by the same words, after as long.
+    // An unknown user gets the same error, after the same amount of work.
     let user = user.filter(|_| is_right);
     let user = user.ok_or(TokenError::WrongCredentials)?;
     Ok(Reply {
@@ -207,7 +209,7 @@ fn log_in(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// The user's policies and times may have changed.
+/// Renews a token against the user's current policies and TTLs.
 fn renew(request: &mut Request<'_>, name: &[u8]) -> Result<Login, Refusal> {
     let name = String::from_utf8_lossy(name).into_owned();
     let user = request.get::<User>(&name)?;

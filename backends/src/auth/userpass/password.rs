@@ -1,6 +1,6 @@
-//! Passwords as they are kept: argon2id with a salt of its own for each, which takes some 50 ms and 19 MiB
-//! (the parameters are the first that OWASP's password storage cheat sheet names). A password itself is kept
-//! nowhere.
+//! Password hashing with Argon2id and a random salt per password. One hash takes about 50 ms and 19
+//! MiB, with parameters from the OWASP Password Storage Cheat Sheet. Passwords themselves are never
+//! stored.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use aws_lc_rs::{constant_time::verify_slices_are_equal, rand};
@@ -29,7 +29,8 @@ const COMPARE: Work = Work {
     run: compare,
 };
 
-/// The hash of a password, and what it was made with. It has no `Debug`: passwords can be guessed by it.
+/// A password hash and its parameters. Does not implement `Debug` because the hash allows offline
+/// guessing.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Hashed {
@@ -44,7 +45,7 @@ pub(super) struct Hashed {
 }
 
 impl Hashed {
-    /// Of a new password.
+    /// Hashes a new password.
     pub fn new(request: &Request<'_>, password: &Secret<String>) -> Result<Self, Refusal> {
         let password = Zeroizing::new(password.expose().as_bytes().to_vec());
         let hashed = Self::decode(request.compute(HASH, password)?);
@@ -53,7 +54,7 @@ impl Hashed {
         })?)
     }
 
-    /// Of nobody: no password has this hash, and finding that out takes as long as with any other one.
+    /// Returns a hash that matches no password, and takes as long to verify as a real one.
     pub fn of_nobody() -> Self {
         Self {
             memory_kib: MEMORY_KIB,
@@ -63,7 +64,7 @@ impl Hashed {
         }
     }
 
-    /// Whether it is of this password.
+    /// Returns whether `password` matches this hash.
     pub fn is_of(&self, request: &Request<'_>, password: &Secret<String>) -> Result<bool, Refusal> {
         let mut input = self.encode_length_delimited_to_vec();
         input.extend_from_slice(password.expose().as_bytes());
@@ -80,7 +81,8 @@ impl Hashed {
     }
 }
 
-/// A password to its [`Hashed`]. The salt is drawn here: the question must be the same in each run.
+/// Hashes a password and returns the encoded [`PasswordHash`]. The salt is generated here, because
+/// the external call's input must be the same each time the request is planned.
 fn hash(password: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let mut hashed = Hashed::of_nobody();
     rand::fill(&mut hashed.salt).ok()?;
@@ -88,7 +90,8 @@ fn hash(password: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(Zeroizing::new(hashed.encode_to_vec()))
 }
 
-/// A [`Hashed`] with its length, and a password, to 1 if they belong together, and 0 if not.
+/// Takes a length-delimited [`PasswordHash`] followed by a password. Returns 1 if they match, and 0
+/// otherwise.
 fn compare(mut input: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let kept = Hashed::decode_length_delimited(&mut input).ok()?;
     let hash = kept.compute(input)?;
@@ -115,7 +118,7 @@ mod tests {
         }
     }
 
-    /// The hash is OpenSSL's.
+    /// The expected hash was computed with OpenSSL.
     #[test]
     fn it_is_argon2id() {
         let kept = Hashed {

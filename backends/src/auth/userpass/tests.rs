@@ -1,4 +1,4 @@
-//! Users, their logins and what becomes of their tokens.
+//! Tests of userpass users, logins, renewals and lockout.
 
 use tenure_core::{
     state::BackendRows,
@@ -15,7 +15,7 @@ use crate::{
 
 const ANN: &str = "auth/up/login/ann";
 
-/// With userpass at auth/up, and the user ann.
+/// Returns a cluster with userpass at `auth/up` and the user ann.
 fn world(seed: u64) -> TestCluster {
     let mut world = TestCluster::new(seed);
     world.mount("auth/up", &BACKEND);
@@ -44,7 +44,7 @@ fn who_knows_the_password_gets_a_token() {
     assert_eq!(info.meta.iter().collect::<Vec<_>>(), [("username", "ann")]);
     assert_eq!(info.ttl.unwrap().as_seconds(), 3600);
 
-    // Whether there is such a user isn't told.
+    // The error does not reveal whether the user exists.
     let refusals = ["auth/up/login/ann", "auth/up/login/bob"]
         .map(|path| format!("{:?}", token(&mut world, path, "no").err().unwrap()));
     assert_eq!(refusals[0], refusals[1]);
@@ -62,7 +62,8 @@ fn who_knows_the_password_gets_a_token() {
     assert_eq!(reason(token(&mut world, ANN, "new")), "WRONG_CREDENTIALS");
 }
 
-/// Whoever guesses isn't told that a password was right, and gets no more tries.
+/// A denied login with the correct password looks like a wrong password, and counts towards
+/// lockout.
 #[test]
 fn a_right_password_that_gives_no_token_is_a_wrong_one() {
     let mut world = world(6);
@@ -77,7 +78,7 @@ fn a_right_password_that_gives_no_token_is_a_wrong_one() {
         let bound = json!({ "token_bound_cidrs": networks });
         world.write("auth/up/users/ann", bound).unwrap();
     };
-    // Callers have no address here, so they are in no network.
+    // Test requests have no client address, so they match no CIDR block.
     bind(&mut world, "10.0.0.0/8");
     assert_eq!(refused(&mut world, "pw"), wrong);
     bind(&mut world, "");
@@ -89,7 +90,7 @@ fn a_right_password_that_gives_no_token_is_a_wrong_one() {
     assert_eq!(refused(&mut world, "pw").1, "PERMISSION_DENIED");
 }
 
-/// The work is what takes time: it is the same for a user and for nobody.
+/// An unknown user causes the same hash computation as an existing one.
 #[test]
 fn a_login_of_nobody_takes_as_long() {
     let mut world = world(2);
@@ -107,7 +108,7 @@ fn a_login_of_nobody_takes_as_long() {
         assert!(run.is_err());
         match answers.take_open() {
             Some(Question::Compute { work, input }) => (work.name, input.len()),
-            _ => panic!("nothing is computed"),
+            _ => panic!("expected a hash computation"),
         }
     };
     assert_eq!(asked("ann"), asked("bob"));
@@ -168,7 +169,7 @@ fn users_are_managed() {
         (&json!(1800), &json!(3600), &json!(["::1/128"]))
     );
     world.delete("auth/up/users/bea").unwrap();
-    // The old name counts where the new one isn't there.
+    // The deprecated field name applies only if the current one is absent.
     let both = json!({"policies": "b", "token_policies": "c"});
     for (data, wanted) in [(json!({"policies": "b"}), "b"), (both, "c")] {
         world.write("auth/up/users/ann/policies", data).unwrap();
@@ -188,7 +189,7 @@ fn users_are_managed() {
     assert_eq!(reason(world.read("auth/up/none")), "NO_ROUTE");
 }
 
-/// The row `userpass renewal`.
+/// Covers "userpass renewal" in `docs/semantics.md`.
 #[test]
 fn a_token_is_renewed_while_its_user_is_the_same() {
     let mut world = world(4);
@@ -212,7 +213,7 @@ fn a_token_is_renewed_while_its_user_is_the_same() {
     assert_eq!(reason(world.renew(&ann)), "NOT_RENEWABLE");
 }
 
-/// The row `lockout`.
+/// Covers "lockout" in `docs/semantics.md`.
 #[test]
 fn a_name_is_locked_after_too_many_failures() {
     let mut world = world(5);
@@ -222,13 +223,13 @@ fn a_name_is_locked_after_too_many_failures() {
         }
     };
     fail(&mut world, ANN, LOGIN_FAILURES_MAX - 1);
-    // This is no guess.
+    // An empty password does not count as a failed login.
     assert_eq!(reason(token(&mut world, ANN, "")), "INVALID_ARGUMENT");
     assert_eq!(reason(token(&mut world, ANN, "pw")), "OK");
     fail(&mut world, ANN, LOGIN_FAILURES_MAX);
     let rows = world.rows::<BackendRows>().len();
     assert_eq!(reason(token(&mut world, ANN, "pw")), "PERMISSION_DENIED");
-    // The next active node has counted nothing, and knows of the lock.
+    // The lock survives a failover, which loses the in-memory counts.
     world.failed_logins = Default::default();
     assert_eq!(reason(token(&mut world, ANN, "pw")), "PERMISSION_DENIED");
     world.pass(LOGIN_LOCK_SECONDS);
@@ -239,7 +240,7 @@ fn a_name_is_locked_after_too_many_failures() {
     let new = json!({"password": "new"});
     world.write("auth/up/users/ann/password", new).unwrap();
     assert_eq!(reason(token(&mut world, ANN, "new")), "OK");
-    // A new password begins anew, also where no lock is committed yet.
+    // A new password resets the failure count, even if no lock was committed.
     for path in ["auth/up/users/ann", "auth/up/users/ann/password"] {
         fail(&mut world, ANN, LOGIN_FAILURES_MAX - 1);
         world.write(path, json!({"password": "new"})).unwrap();
@@ -247,7 +248,8 @@ fn a_name_is_locked_after_too_many_failures() {
     fail(&mut world, ANN, LOGIN_FAILURES_MAX - 1);
     assert_eq!(reason(token(&mut world, ANN, "new")), "OK");
 
-    // Nobody is locked, too, and costs no row. Who is made then can log in.
+    // An unknown name is locked too, without storing a row. A user created with that name can log
+    // in.
     fail(&mut world, "auth/up/login/bob", LOGIN_FAILURES_MAX);
     let locked = token(&mut world, "auth/up/login/bob", "no");
     assert_eq!(reason(locked), "PERMISSION_DENIED");

@@ -1,4 +1,4 @@
-//! Tokens that are known by the keys of their cluster.
+//! Tests of token verification with the cluster's public keys.
 
 use aws_lc_rs::{
     encoding::AsDer,
@@ -10,7 +10,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use super::{CONFIG, LOGIN, SECOND, claims, play, proof, signature, unsigned, world};
 use crate::testing::*;
 
-/// A key of a cluster: what it signs with, and the public one in PEM.
+/// Generates a signing key and its PEM-encoded public key.
 fn key() -> (EncodingKey, String) {
     let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
     let public = pair.public_key().as_der().unwrap();
@@ -20,7 +20,8 @@ fn key() -> (EncodingKey, String) {
     (EncodingKey::from_ec_der(private.as_ref()), pem)
 }
 
-/// The row `kubernetes without its API`. Nothing is asked here: the cluster is away.
+/// Covers "kubernetes without its API" in `docs/semantics.md`. The API server is unreachable
+/// throughout.
 #[test]
 fn the_keys_of_a_cluster_tell_whose_a_token_is() {
     let ((key, pem), (other_key, other_pem)) = (self::key(), self::key());
@@ -37,7 +38,7 @@ fn the_keys_of_a_cluster_tell_whose_a_token_is() {
         "PERMISSION_DENIED"
     );
     assert_eq!(log_in(&unsigned(&claims())), "PERMISSION_DENIED");
-    // The public key is no secret: it signs nothing.
+    // Algorithm confusion: an HMAC keyed with the public key must be rejected.
     let secret = EncodingKey::from_secret(pem.as_bytes()).unwrap();
     let confused = encode(&Header::new(Algorithm::HS256), &claims(), &secret).unwrap();
     assert_eq!(log_in(&confused), "PERMISSION_DENIED");
@@ -58,7 +59,7 @@ fn the_keys_of_a_cluster_tell_whose_a_token_is() {
         claims[name] = value.clone();
         assert_eq!(log_in(&signed(&key, claims)), wanted, "{name} {value}");
     }
-    // With both, both must know the token.
+    // If both keys and a host are configured, both must accept the token.
     let both = json!({ "pem_keys": pem, "kubernetes_host": "k8s" });
     world.write(CONFIG, both).unwrap();
     assert_eq!(
@@ -69,7 +70,7 @@ fn the_keys_of_a_cluster_tell_whose_a_token_is() {
     assert_eq!(reason(world.log_in(LOGIN, proof(&good))), "OK");
 }
 
-/// RSA keys and certificates, as openssl writes them.
+/// Uses an RSA key and a certificate that OpenSSL generated.
 #[test]
 fn keys_are_taken_in_all_forms() {
     let algorithms = |pem| signature::key(pem).map(|(_, algorithms)| algorithms.to_vec());
@@ -120,7 +121,8 @@ jp7Im5hbWVzcGFjZSI6InNob3AiLCJzZXJ2aWNlYWNjb3VudCI6eyJuYW1lIjoib3JkZXJzIiwidWlkI
 nxQe_8SBz8ZQ0T98fsikHwi1b8Y5qW76Lrh7T4njd6g9qucbdK3jw3_mDMe6s203KLnP6rN5MFwi7YZc8urpB5BxoluwE6QIECHe\
 1cohKm481YY6AnTDdQ1";
 
-/// Nested without end, a key would take the whole stack; a private one would be shown to whoever reads the configuration.
+/// A deeply nested key could overflow the stack. A private key would be exposed to anyone who can
+/// read the configuration.
 #[test]
 fn only_public_keys_of_a_usual_length_are_read() {
     let (_, pem) = key();

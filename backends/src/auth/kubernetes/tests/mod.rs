@@ -1,4 +1,4 @@
-//! Service accounts that log in, at a cluster that is played here, or by its keys.
+//! Tests of Kubernetes logins, against a mock API server or with public keys.
 
 mod keys;
 
@@ -18,7 +18,7 @@ const CONFIG: &str = "auth/k8s/config";
 const ROLE_PATH: &str = "auth/k8s/role/shop";
 const SECOND: u64 = 1_700_000_000;
 
-/// What a pod's token says.
+/// Returns the claims of a pod's token.
 fn claims() -> Value {
     json!({
         "aud": ["https://kubernetes.default.svc", "tenure"],
@@ -33,14 +33,15 @@ fn claims() -> Value {
     })
 }
 
-/// A token whose signature is made up: the cluster is asked.
+/// Returns a token with a fake signature, which only a TokenReview can verify.
 fn unsigned(claims: &Value) -> String {
     let part = |value: &Value| general_purpose::URL_SAFE_NO_PAD.encode(value.to_string());
     let header = json!({ "alg": "RS256", "kid": "k" });
     format!("{}.{}.c2lnbmVk", part(&header), part(claims))
 }
 
-/// With the method at auth/k8s, and a role for the accounts that begin with "ord" of the namespace shop.
+/// Returns a cluster with the auth method at `auth/k8s`, and a role for the accounts `ord*` in the
+/// namespace `shop`.
 fn world(seed: u64, config: Value) -> TestCluster {
     let mut world = TestCluster::new(seed);
     world.mount("auth/k8s", &BACKEND);
@@ -59,7 +60,7 @@ fn proof(jwt: &str) -> Value {
 
 type Asked = Rc<RefCell<Vec<HttpsRequest>>>;
 
-/// A cluster that answers each review with this status, and knows this token alone.
+/// Installs a mock API server that responds with `status` and authenticates only the token `known`.
 fn play(world: &mut TestCluster, status: u16, known: &str) -> Asked {
     let asked = Asked::default();
     let (noted, known) = (Rc::clone(&asked), known.to_owned());
@@ -86,7 +87,7 @@ fn header(request: &HttpsRequest, name: &str) -> String {
         .unwrap_or_default()
 }
 
-/// The row `kubernetes`.
+/// Covers "kubernetes" in `docs/semantics.md`.
 #[test]
 fn an_account_that_the_cluster_knows_gets_a_token() {
     let mut world = world(
@@ -131,7 +132,7 @@ fn an_account_that_the_cluster_knows_gets_a_token() {
     assert_eq!(header(&asked[0], "authorization"), "Bearer own");
 }
 
-/// Tokens that secrets hold say the same in other words.
+/// Legacy Secret-based tokens use different claim names.
 #[test]
 fn tokens_of_secrets_are_read_too() {
     let name = "kubernetes.io/serviceaccount";
@@ -152,7 +153,7 @@ fn tokens_of_secrets_are_read_too() {
     assert_eq!(secret.unwrap().1, "orders-token");
 }
 
-/// Neither the answer nor what it takes tells which roles there are, and for whom.
+/// Neither the error nor the calls made reveal which roles exist or whom they allow.
 #[test]
 fn who_is_refused_is_told_one_thing_after_the_same_question() {
     let mut world = world(
@@ -181,12 +182,12 @@ fn who_is_refused_is_told_one_thing_after_the_same_question() {
         assert_eq!(refused(&mut world, &jwt, proof(&jwt)), unknown, "{field}");
         world.write(ROLE_PATH, json!({ field: before })).unwrap();
     }
-    // The cluster knows the token as that of somebody else.
+    // Kubernetes attributes the token to a different account.
     let mut other = claims();
     other["kubernetes.io"]["serviceaccount"]["uid"] = json!("other-uid");
     let other = unsigned(&other);
     assert_eq!(refused(&mut world, &other, proof(&other)), unknown);
-    // What is no token is asked about nowhere.
+    // A malformed token is never sent to Kubernetes.
     for text in ["a.b.c", "canary", "", &format!("{jwt}\r\nx: y")] {
         assert_eq!(refused(&mut world, text, proof(text)).1, 0, "{text}");
     }
@@ -205,7 +206,7 @@ fn a_cluster_that_can_not_be_asked_refuses_nobody() {
         reason(world.log_in(LOGIN, proof(&jwt))),
         "SYSTEM_UNREACHABLE"
     );
-    // Nor does one that doesn't let us ask.
+    // A rejected reviewer token is not reported as a denial either.
     for status in [401, 403, 404, 429, 500, 503] {
         play(&mut world, status, &jwt);
         assert_eq!(
@@ -213,7 +214,7 @@ fn a_cluster_that_can_not_be_asked_refuses_nobody() {
             "SYSTEM_UNREACHABLE"
         );
     }
-    // Where the token itself is shown to ask, it is its own fault.
+    // If the login token is its own reviewer, a 401 denies the login.
     world
         .write(CONFIG, json!({ "kubernetes_host": "k8s" }))
         .unwrap();
@@ -252,7 +253,7 @@ fn what_is_not_configured_comes_from_the_pod() {
     };
     world.service_account = of_pod("one");
     assert_eq!(shown(&mut world), ("Bearer one".into(), "ca of one".into()));
-    // The cluster has replaced it.
+    // Kubernetes has rotated the pod's token.
     world.service_account = of_pod("two");
     assert_eq!(shown(&mut world), ("Bearer two".into(), "ca of two".into()));
     let ca = "-----BEGIN CERTIFICATE-----";
@@ -317,7 +318,7 @@ fn roles_and_configurations_are_managed() {
     let role = world.read("auth/k8s/role/SHOP").unwrap();
     assert_eq!(role["bound_service_account_names"], json!(["ord*"]));
     assert_eq!(role["alias_name_source"], "serviceaccount_uid");
-    // The new name counts more.
+    // The current field name takes precedence over the deprecated one.
     let old = json!({ "period": "1h", "num_uses": 3, "token_num_uses": 4 });
     world.write(ROLE_PATH, old).unwrap();
     let role = world.read(ROLE_PATH).unwrap();
@@ -344,7 +345,8 @@ fn roles_and_configurations_are_managed() {
     assert_eq!(reason(world.read(ROLE_PATH)), "SECRET_NOT_FOUND");
 }
 
-/// The row `kubernetes renewal`. The token of the service account has ended long before.
+/// Covers "kubernetes renewal" in `docs/semantics.md`. Renewal does not need the service account
+/// token to be valid.
 #[test]
 fn a_token_is_renewed_while_its_role_is_for_its_account() {
     let mut world = world(9, json!({ "kubernetes_host": "k8s" }));
