@@ -1,4 +1,4 @@
-//! What auth methods call entities.
+//! Endpoints for entity aliases, which are an entity's names in auth methods.
 
 use serde_json::{Value, json};
 use tenure_core::{
@@ -37,10 +37,10 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         id => Some(id.to_owned()),
     };
     let id =
-        id.map(|id| AliasId::parse(&id).ok_or_else(|| Refusal::argument("id", "no alias has it")));
+        id.map(|id| AliasId::parse(&id).ok_or_else(|| Refusal::argument("id", "no alias has this ID")));
     let entity = given(request, &CANONICAL_ID)?.or(given(request, &ENTITY_ID)?);
     let entity = entity.map(|id| {
-        EntityId::parse(&id).ok_or_else(|| Refusal::argument(CANONICAL_ID.name, "no entity has it"))
+        EntityId::parse(&id).ok_or_else(|| Refusal::argument(CANONICAL_ID.name, "no entity has this ID"))
     });
     let id = id.transpose()?;
     let before = match id {
@@ -76,7 +76,8 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-/// A name as the logins of the auth method with this accessor spell it: they are to find the alias.
+/// Normalizes an alias name as the auth method with this accessor does, so that its logins find the
+/// alias.
 pub(super) fn spelled(scope: &Scope<'_>, accessor: &str, name: &str) -> Result<String, Refusal> {
     let mounts = scope.context.cache.mounts.of(scope.context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
@@ -92,7 +93,7 @@ pub(super) fn to_json(
 ) -> Result<Value, Refusal> {
     let mounts = scope.context.cache.mounts.of(scope.context.view)?;
     let mut mounts = mounts.iter().flat_map(|mounts| mounts.iter());
-    // It stays when its auth method goes.
+    // An alias outlives its auth method.
     let mount = mounts.find(|mount| mount.accessor == alias.mount);
     let path = mount.map(|mount| format!("{}/", mount.path.as_str()));
     Ok(json!({

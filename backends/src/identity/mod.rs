@@ -1,5 +1,5 @@
-//! identity: entities, whom tokens belong to, and their aliases: what auth methods call them. The rules are
-//! those of `core`; this is how operators reach them.
+//! The identity backend: endpoints for entities, which own tokens, and their aliases, which are
+//! their names in auth methods. The logic is in `core`.
 
 mod alias;
 
@@ -23,26 +23,27 @@ use crate::{
 };
 
 const NAME: Field = Field::new("name", FieldKind::Text, "Name of the entity or alias.");
-const ID: Field = Field::new("id", FieldKind::Text, "Id of the entity or alias.");
+const ID: Field = Field::new("id", FieldKind::Text, "ID of the entity or alias.");
 const METADATA: Field = Field::new(
     "metadata",
     FieldKind::Map,
-    "What there is to say of the entity.",
+    "Key-value metadata for the entity.",
 );
 const POLICIES: Field = Field::new(
     "policies",
     FieldKind::Texts,
-    "Policies that its tokens have beside their own.",
+    "Policies that the entity's tokens get in addition to their own.",
 );
 const DISABLED: Field = Field::new(
     "disabled",
     FieldKind::Bool,
-    "Whether its tokens and logins are refused.",
+    "Whether the entity is disabled. A disabled entity cannot log in or use its tokens.",
 );
 const CANONICAL_ID: Field = Field::new(
     "canonical_id",
     FieldKind::Text,
-    "Id of the entity that the alias belongs to; a new one if there is none.",
+    "ID of the entity that the alias belongs to. If omitted for a new alias, an entity is \
+     created.",
 );
 const ENTITY_ID: Field = Field::new(
     "entity_id",
@@ -57,13 +58,13 @@ const MOUNT_ACCESSOR: Field = Field::new(
 const CUSTOM_METADATA: Field = Field::new(
     "custom_metadata",
     FieldKind::Map,
-    "What there is to say of the alias.",
+    "Custom key-value metadata for the alias.",
 );
-const ALIAS_ID: Field = Field::new("alias_id", FieldKind::Text, "Id of an alias.");
+const ALIAS_ID: Field = Field::new("alias_id", FieldKind::Text, "ID of an alias.");
 const ALIAS_NAME: Field = Field::new(
     "alias_name",
     FieldKind::Text,
-    "Name of an alias; with alias_mount_accessor.",
+    "Name of an alias. Requires alias_mount_accessor.",
 );
 const ALIAS_MOUNT: Field = Field::new(
     "alias_mount_accessor",
@@ -86,8 +87,8 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Secrets,
     version: None,
     built_in: true,
-    help: "Knows whom tokens belong to. A login makes an entity for whoever it doesn't know, unless an alias \
-           leads to one. It is always mounted.",
+    help: "Manages entities, the identities that own tokens. A login creates an entity unless \
+         an alias already maps the user to one. This backend is always mounted.",
     endpoints: &[
         Endpoint {
             fields: ENTITY,
@@ -95,20 +96,20 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "entity",
                 write_entity,
-                "Changes the entity with this id or name, or makes one.",
+                "Create an entity, or update the one with the given ID or name.",
             )
         },
         Endpoint::new(
             Verb::List,
             "entity/id",
             list_ids,
-            "Lists the ids of entities.",
+            "List entity IDs.",
         ),
         Endpoint::new(
             Verb::Read,
             "entity/id/{id}",
             read_entity,
-            "Reads an entity.",
+            "Read an entity by ID.",
         ),
         Endpoint {
             fields: ENTITY,
@@ -116,26 +117,26 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "entity/id/{id}",
                 write_entity,
-                "Changes an entity.",
+                "Update an entity by ID.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "entity/id/{id}",
             delete_entity,
-            "Deletes an entity, and refuses its tokens.",
+            "Delete an entity by ID. Its tokens can no longer be used.",
         ),
         Endpoint::new(
             Verb::List,
             "entity/name",
             list_names,
-            "Lists the names of entities.",
+            "List entity names.",
         ),
         Endpoint::new(
             Verb::Read,
             "entity/name/{name}",
             read_entity,
-            "Reads an entity.",
+            "Read an entity by name.",
         ),
         Endpoint {
             fields: ENTITY,
@@ -143,14 +144,14 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "entity/name/{name}",
                 write_entity,
-                "Changes the entity with this name, or makes one.",
+                "Create or update an entity by name.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "entity/name/{name}",
             delete_entity,
-            "Deletes an entity, and refuses its tokens.",
+            "Delete an entity by name. Its tokens can no longer be used.",
         ),
         Endpoint {
             fields: ALIAS,
@@ -158,20 +159,20 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "entity-alias",
                 alias::write,
-                "Changes the alias with this id or name, or makes one.",
+                "Create an alias, or update the one with the given ID or name.",
             )
         },
         Endpoint::new(
             Verb::List,
             "entity-alias/id",
             alias::list,
-            "Lists the ids of aliases.",
+            "List alias IDs.",
         ),
         Endpoint::new(
             Verb::Read,
             "entity-alias/id/{id}",
             alias::read,
-            "Reads an alias.",
+            "Read an alias.",
         ),
         Endpoint {
             fields: ALIAS,
@@ -179,14 +180,14 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "entity-alias/id/{id}",
                 alias::write,
-                "Changes an alias.",
+                "Update an alias.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "entity-alias/id/{id}",
             alias::delete,
-            "Deletes an alias; its entity stays.",
+            "Delete an alias, but not its entity.",
         ),
         Endpoint {
             fields: &[NAME, ID, ALIAS_ID, ALIAS_NAME, ALIAS_MOUNT],
@@ -194,7 +195,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "lookup/entity",
                 look_up,
-                "Finds an entity by one of these.",
+                "Look up an entity by its ID, its name or one of its aliases.",
             )
         },
     ],
@@ -203,7 +204,7 @@ pub static BACKEND: Backend = Backend {
     periodic: None,
 };
 
-/// A text that says something.
+/// Returns a string field, treating an empty string as absent.
 fn given(request: &Request<'_>, field: &Field) -> Result<Option<String>, Refusal> {
     Ok(request.text(field)?.filter(|text| !text.is_empty()))
 }
@@ -219,7 +220,7 @@ fn meta(request: &Request<'_>, field: &Field) -> Result<Option<Meta>, Refusal> {
     Ok(Some(meta))
 }
 
-/// The entity that the path names.
+/// Returns the entity that the path identifies.
 fn of_path(scope: &Scope<'_>) -> Result<Option<EntityRecord>, Refusal> {
     let found = match (scope.segment("id"), scope.segment("name")) {
         ("", name) => identity::find(scope.context, Name::Entity(name))?,
@@ -242,7 +243,7 @@ fn write_entity(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         id => Some(id.to_owned()),
     };
     let id = id
-        .map(|id| EntityId::parse(&id).ok_or_else(|| Refusal::argument("id", "no entity has it")));
+        .map(|id| EntityId::parse(&id).ok_or_else(|| Refusal::argument("id", "no entity has this ID")));
     let name = match request.segment("name") {
         "" => given(request, &NAME)?,
         name => Some(name.to_owned()),
@@ -281,7 +282,7 @@ fn delete_entity(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-/// A page of entities, by these names of each.
+/// Lists a page of entities, using `names` to produce the keys for each.
 fn list_by(
     request: &Request<'_>,
     names: impl FnMut(EntityRecord) -> Vec<String>,
@@ -309,7 +310,7 @@ fn list_names(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     list_by(request, |entity| vec![entity.name])
 }
 
-/// There is nothing to say of an entity that isn't there.
+/// Looks up an entity. Returns an empty response if there is no match.
 fn look_up(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let text = |field| given(request, field);
     let asked = (
@@ -336,7 +337,8 @@ fn look_up(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         }
         _ => {
             return Err(Refusal::invalid(
-                "an entity is found by its id, its name, alias_id, or alias_name and alias_mount_accessor",
+                "specify exactly one of id, name, alias_id, or alias_name with \
+                 alias_mount_accessor",
             ));
         }
     };

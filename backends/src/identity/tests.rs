@@ -1,9 +1,9 @@
-//! Entities as operators reach them. What an entity does, the tests of `core` say.
+//! Tests of the identity endpoints. The tests in `core` cover the behaviour of entities.
 
 use super::*;
 use crate::{auth::userpass, testing::*};
 
-/// With userpass at auth/up, its accessor, and the user ann.
+/// Returns a cluster with userpass at `auth/up` and the user ann, and the mount's accessor.
 fn world(seed: u64) -> (TestCluster, String) {
     let mut world = TestCluster::new(seed);
     world.mount("auth/up", &userpass::BACKEND);
@@ -60,7 +60,8 @@ fn an_entity_is_found_by_all_that_leads_to_it() {
     }
 }
 
-/// Logins under a name that is the same in any case find the alias in whichever case it was written.
+/// For a case-insensitive auth method, a login finds the alias regardless of the case it was
+/// written in.
 #[test]
 fn an_alias_is_spelled_as_its_auth_method_does() {
     let (mut world, mount) = world(3);
@@ -96,7 +97,7 @@ fn entities_and_aliases_are_managed() {
     let alias = json!({"name": "ann", "mount_accessor": mount, "canonical_id": ann["id"]});
     let alias = world.write("identity/entity-alias", alias).unwrap();
     assert_eq!(alias["canonical_id"], ann["id"]);
-    // It leads the login there.
+    // The alias maps the login to the disabled entity.
     let refused = world.log_in("auth/up/login/ann", json!({"password": "pw"}));
     assert_eq!(reason(refused), "WRONG_CREDENTIALS");
 

@@ -1,5 +1,5 @@
-//! The fields of a request to the core, with the lenience of other servers of this kind about types. Each is
-//! taken once; what nobody took is told in a warning.
+//! Parses the fields of requests to `core` endpoints, coercing types as leniently as Vault does.
+//! Reading a field removes it, and the remaining fields are reported in a warning.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::limits::{JSON_NUMBER_BYTES_MAX, JSON_STRINGS_MAX};
 
-/// Of a body whose fields are taken one by one.
+/// The limits for a request body.
 const BOUNDS: Bounds = Bounds {
     levels: JSON_DEPTH_MAX,
     values: JSON_VALUES_MAX,
@@ -27,7 +27,8 @@ const BOUNDS: Bounds = Bounds {
     number_bytes: JSON_NUMBER_BYTES_MAX,
 };
 
-/// Fields by their names, each as its JSON text. It has no `Debug`: it may hold secrets.
+/// The raw JSON of each request field, by name. Does not implement `Debug` because it may hold
+/// secrets.
 #[derive(Default)]
 pub struct Fields(BTreeMap<String, String>);
 
@@ -39,10 +40,10 @@ impl From<Object<'_>> for Fields {
 }
 
 impl Fields {
-    /// Reads a body. Nothing, and `null`, are one without fields.
+    /// Parses a JSON body. An empty body and `null` have no fields.
     ///
     /// # Errors
-    /// Broken, beyond a bound, or no object.
+    /// Fails if the body is malformed, exceeds a limit, or is not an object.
     pub fn of_json(body: &[u8]) -> Result<Self, Refusal> {
         let body = body.trim_ascii();
         if body.is_empty() {
@@ -62,10 +63,10 @@ impl Fields {
         }
     }
 
-    /// Takes the pairs of a form. A field that is given more than once is a list.
+    /// Creates fields from form pairs. A repeated field becomes a list.
     ///
     /// # Errors
-    /// There are too many.
+    /// Fails if there are too many pairs.
     pub fn of_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, Refusal> {
         let mut fields: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (count, (name, value)) in pairs.into_iter().enumerate() {
@@ -82,7 +83,7 @@ impl Fields {
         Ok(Self(fields.collect()))
     }
 
-    /// All of them as the text of one object.
+    /// Returns the remaining fields as a JSON object.
     pub fn to_json(&self) -> String {
         let mut out = String::from("{");
         for (name, text) in &self.0 {
@@ -96,17 +97,17 @@ impl Fields {
         out
     }
 
-    /// Takes a field; `null` is as good as none.
+    /// Removes and returns a field, treating `null` as absent.
     fn take(&mut self, name: &str) -> Option<String> {
         self.0.remove(name).filter(|text| text != "null")
     }
 
-    /// Whether a field is there, and not `null`.
+    /// Returns whether a field is present and not `null`.
     pub fn has(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(|text| text != "null")
     }
 
-    /// Takes a field if it is this text, and says whether.
+    /// Removes a field if it equals `text`, and returns whether it did.
     pub fn take_text(&mut self, name: &str, text: &str) -> bool {
         let given = self.0.get(name).and_then(|given| string(given));
         let is_it = given.is_some_and(|given| given == text);
@@ -118,18 +119,19 @@ impl Fields {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
-    /// A text; numbers and truths become one. Empty if there is none.
+    /// Takes a string, or returns an empty one if the field is absent. Numbers and booleans are
+    /// converted.
     ///
     /// # Errors
-    /// It is a list or an object.
+    /// Fails if the value is a list or an object.
     pub fn text(&mut self, name: &'static str) -> Result<String, Refusal> {
         self.optional_text(name).map(Option::unwrap_or_default)
     }
 
-    /// A text, where an empty one says something else than none.
+    /// Takes a string, distinguishing an empty string from an absent field.
     ///
     /// # Errors
-    /// It is a list or an object.
+    /// Fails if the value is a list or an object.
     pub fn optional_text(&mut self, name: &'static str) -> Result<Option<String>, Refusal> {
         let given = self.take(name);
         given
@@ -137,25 +139,25 @@ impl Fields {
             .transpose()
     }
 
-    /// A handle: a token, an accessor, the id of something. What comes from a file or a pipe brings a line
-    /// end along, which is no part of it.
+    /// Takes an identifier, such as a token or accessor. It is trimmed, because values from files
+    /// and pipes often end in a newline.
     ///
     /// # Errors
-    /// As [`Self::text`].
+    /// See [`Self::text`].
     pub fn handle(&mut self, name: &'static str) -> Result<String, Refusal> {
         self.text(name).map(|text| text.trim().to_owned())
     }
 
-    /// Bytes in base64, which programs break into lines. Empty if there are none.
+    /// Takes base64-encoded bytes, ignoring line breaks. Returns no bytes if the field is absent.
     ///
     /// # Errors
-    /// They are none.
+    /// Fails if the value is not valid base64.
     pub fn base64(&mut self, name: &'static str) -> Result<Vec<u8>, Refusal> {
         let text = self.text(name)?;
-        base64(&text).ok_or_else(|| Refusal::argument(name, "not base64"))
+        base64(&text).ok_or_else(|| Refusal::argument(name, "must be valid base64"))
     }
 
-    /// A scalar as `read` understands it. An empty text is as good as none.
+    /// Takes a scalar and parses it with `read`, treating an empty string as absent.
     fn scalar<T>(
         &mut self,
         name: &'static str,
@@ -176,21 +178,21 @@ impl Fields {
         }
     }
 
-    /// A boolean, also as a text or a number.
+    /// Takes a boolean, which may be given as a string or number.
     ///
     /// # Errors
-    /// It is none.
+    /// Fails if the value is not a boolean.
     pub fn flag(&mut self, name: &'static str) -> Result<Option<bool>, Refusal> {
         self.scalar(name, "must be true or false", boolean)
     }
 
-    /// A whole number, also as a text.
+    /// Takes an integer, which may be given as a string.
     ///
     /// # Errors
-    /// It is none, or too large.
+    /// Fails if the value is not an integer or is too large.
     pub fn integer(&mut self, name: &'static str) -> Result<Option<i64>, Refusal> {
         self.scalar(name, "must be a whole number", |digits| {
-            // Some languages have no other numbers than such with a point.
+            // Some languages have only floating-point numbers, so accept a zero fraction.
             let digits = match digits.split_once('.') {
                 Some((whole, rest)) if rest.bytes().all(|digit| digit == b'0') => whole,
                 _ => digits,
@@ -199,19 +201,19 @@ impl Fields {
         })
     }
 
-    /// A whole number that can't be negative.
+    /// Takes a non-negative integer.
     ///
     /// # Errors
-    /// It is none, negative, or too large.
+    /// Fails if the value is not an integer or is out of range.
     pub fn count(&mut self, name: &'static str) -> Result<Option<u32>, Refusal> {
         let number = self.integer(name)?.map(u32::try_from).transpose();
         number.map_err(|_| Refusal::argument(name, "must be between 0 and 4294967295"))
     }
 
-    /// A duration: seconds, or a text such as "90", "1h30m" or "2d".
+    /// Takes a duration: seconds, or a string such as "90", "1h30m" or "2d".
     ///
     /// # Errors
-    /// It is none, or negative.
+    /// Fails if the value is not a duration or is negative.
     pub fn duration(&mut self, name: &'static str) -> Result<Option<Duration>, Refusal> {
         let is_truth = |text: &String| text == "true" || text == "false";
         if self.0.get(name).is_some_and(is_truth) {
@@ -228,10 +230,10 @@ impl Fields {
         }))
     }
 
-    /// Texts, if the field is there.
+    /// Takes a list of strings, or returns `None` if the field is absent.
     ///
     /// # Errors
-    /// As [`Self::texts`].
+    /// See [`Self::texts`].
     pub fn given_texts(&mut self, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
         match self.0.contains_key(name) {
             true => self.texts(name).map(Some),
@@ -239,10 +241,10 @@ impl Fields {
         }
     }
 
-    /// Texts: a list, or one text, which is one item whatever it holds.
+    /// Takes a list of strings. A single string is one item, even if it contains commas.
     ///
     /// # Errors
-    /// Something in it is no text.
+    /// Fails if an item is not a string.
     pub fn texts(&mut self, name: &'static str) -> Result<Vec<String>, Refusal> {
         let value = self.take(name).filter(|value| value != "\"\"");
         let Some(value) = value else {
@@ -253,10 +255,10 @@ impl Fields {
         texts.ok_or_else(|| Refusal::argument(name, "must be a list of strings"))
     }
 
-    /// The fields of an object in the body.
+    /// Takes a nested object and returns its fields.
     ///
     /// # Errors
-    /// It is no object.
+    /// Fails if the value is not an object.
     pub fn fields(&mut self, name: &'static str) -> Result<Self, Refusal> {
         match self.take(name) {
             None => Ok(Self::default()),
@@ -267,17 +269,18 @@ impl Fields {
         }
     }
 
-    /// Puts back what nobody took of an object in the body, to be told in the warning.
+    /// Puts back the unused fields of a nested object as `name.field`, so that the warning includes
+    /// them.
     pub fn leave(&mut self, name: &'static str, rest: Self) {
         let rest = rest.0.into_iter();
         self.0
             .extend(rest.map(|(key, value)| (format!("{name}.{key}"), value)));
     }
 
-    /// Named texts; numbers and truths become texts.
+    /// Takes a map of strings. Numbers and booleans are converted.
     ///
     /// # Errors
-    /// It is no object, or something in it is no text.
+    /// Fails if the value is not an object of scalars.
     pub fn text_map(&mut self, name: &'static str) -> Result<Vec<(String, String)>, Refusal> {
         let Some(value) = self.take(name) else {
             return Ok(Vec::new());
@@ -292,13 +295,13 @@ impl Fields {
     }
 }
 
-/// The bytes of a text in base64, whatever lines it is broken into.
+/// Decodes base64, ignoring whitespace.
 pub fn base64(text: &str) -> Option<Vec<u8>> {
     let text: String = text.split_ascii_whitespace().collect();
     STANDARD.decode(text).ok()
 }
 
-/// A value as a text; `null` is an empty one.
+/// Returns a scalar as a string. `null` becomes an empty string.
 fn text(value: &str) -> Option<String> {
     match value {
         "null" => Some(String::new()),

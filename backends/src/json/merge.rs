@@ -1,5 +1,5 @@
-//! Objects in objects: merging them, and showing their names alone. A text is read once, however
-//! deep it is nested; what isn't an object stays as it is written.
+//! JSON merge patch and subkey listing for nested objects. The input is parsed once regardless of
+//! depth, and values other than objects keep their original text.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,35 +8,35 @@ use zeroize::Zeroizing;
 
 use super::{Bounds, JsonError, Reader};
 
-/// The fields of an object. Of equal names the last counts.
+/// The fields of an object. For duplicate names, the last wins.
 type Fields<'a> = BTreeMap<String, Node<'a>>;
 
 struct Node<'a> {
     text: &'a str,
-    /// If it is an object.
+    /// The node's fields, if it is an object.
     fields: Option<Fields<'a>>,
 }
 
-/// Applies a merge patch (RFC 7396), object to object.
+/// Applies a merge patch (RFC 7396). Both arguments must be objects.
 pub(crate) fn merge(target: &str, patch: &str) -> Result<Zeroizing<String>, Refusal> {
     let (fields, changes) = (read(target)?, read(patch)?);
-    // It never grows beyond this, so that no copy is left behind.
+    // Reserve the maximum size, so that no reallocation leaves a copy of the secret in memory.
     let mut out = Zeroizing::new(String::with_capacity(target.len() + patch.len()));
     merge_into(&mut out, Some(&fields), &changes);
     Ok(out)
 }
 
-/// The names of an object without their values, `depth` levels of them.
+/// Returns an object's keys without their values, down to `depth` levels.
 pub(crate) fn subkeys(text: &str, depth: u64) -> Result<Zeroizing<String>, Refusal> {
     let mut out = Zeroizing::new(String::new());
     names_into(&mut out, &read(text)?, depth);
     Ok(out)
 }
 
-/// Reads a text that was read before: it is within its bounds.
+/// Parses JSON that has already been checked against the limits.
 fn read(text: &str) -> Result<Fields<'_>, Refusal> {
     Reader::read(text, Bounds::NONE, fields)
-        .map_err(|_| Refusal::argument("data", "not a JSON object"))
+        .map_err(|_| Refusal::argument("data", "must be a JSON object"))
 }
 
 fn fields<'a>(reader: &mut Reader<'a>) -> Result<Fields<'a>, JsonError> {
@@ -74,7 +74,7 @@ fn merge_into(out: &mut String, target: Option<&Fields<'_>>, patch: &Fields<'_>)
         match new {
             None => out.push_str(old(name).map_or("null", |old| old.text)),
             Some(Node { text, fields: None }) => out.push_str(text),
-            // Merged into what isn't an object, an object loses its nulls, too.
+            // Recurse even if the target is not an object, to strip the patch's nulls.
             Some(Node {
                 fields: Some(new), ..
             }) => {

@@ -1,5 +1,5 @@
-//! JSON, of which there is one reader. What is stored or compared stays as it was written: numbers keep
-//! their digits, and fields are parts of the text that they came in.
+//! JSON parsing, built on one bounded reader. Values that are stored or compared keep their
+//! original text: numbers keep their digits, and fields are slices of the input.
 
 mod fields;
 mod merge;
@@ -19,19 +19,20 @@ pub use fields::{Fields, base64};
 pub(crate) use merge::{merge, subkeys};
 pub(crate) use reader::{Bounds, JsonError, Reader};
 
-/// The fields of an object, each as its text. Of equal names the last counts.
+/// The raw JSON of each field of an object. For duplicate names, the last wins.
 pub(crate) type Object<'a> = BTreeMap<String, &'a str>;
 
-/// Of the data of a call. Its size bounds what this leaves open.
+/// The limits for request data. The body size limit bounds the strings and numbers.
 pub(crate) const DATA_BOUNDS: Bounds = Bounds {
     levels: JSON_DEPTH_MAX,
-    // The object itself comes on top.
+    // One extra value for the enclosing object.
     values: JSON_VALUES_MAX + 1,
     strings: usize::MAX,
     number_bytes: usize::MAX,
 };
 
-/// Takes an object apart; `None`: it is something else. `pass` reads each value.
+/// Splits an object into its fields, or returns `None` for any other value. `read_value` consumes
+/// each value.
 pub(crate) fn object<'a>(
     text: &'a str,
     bounds: Bounds,
@@ -50,12 +51,12 @@ pub(crate) fn object<'a>(
     })
 }
 
-/// The fields of an object in a text that was read before; `None`: it is something else.
+/// Returns the fields of already validated JSON, or `None` if it is not an object.
 pub(crate) fn inner_object(text: &str) -> Option<Object<'_>> {
     object(text, Bounds::NONE, Reader::skip).ok().flatten()
 }
 
-/// The values of an array in a text that was read before; `None`: it is something else.
+/// Returns the items of already validated JSON, or `None` if it is not an array.
 pub(crate) fn items(text: &str) -> Option<Vec<&str>> {
     let mut items = Vec::new();
     let array = Reader::read(text, Bounds::NONE, |reader| {
@@ -67,12 +68,12 @@ pub(crate) fn items(text: &str) -> Option<Vec<&str>> {
     array.ok().map(|()| items)
 }
 
-/// What a string says; `None`: the text is something else.
+/// Returns the unescaped contents of a JSON string, or `None` for any other value.
 pub(crate) fn string(text: &str) -> Option<Cow<'_, str>> {
     Reader::read(text, Bounds::NONE, Reader::string).ok()
 }
 
-/// What a string, a number or a boolean says as a text.
+/// Returns a JSON string, number or boolean as a string.
 pub(crate) fn scalar(text: &str) -> Option<Cow<'_, str>> {
     match text.bytes().next() {
         Some(b'"') => string(text),
@@ -81,7 +82,7 @@ pub(crate) fn scalar(text: &str) -> Option<Cow<'_, str>> {
     }
 }
 
-/// A boolean, in the words of other servers of this kind.
+/// Parses a boolean in any spelling that Vault accepts.
 pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text.trim() {
         "true" | "True" | "TRUE" | "t" | "T" | "1" => Some(true),
@@ -90,8 +91,8 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// What policies see of the text of a JSON object, as it was sent. `None`: it can't be read. A name that
-/// occurs twice is there twice: what is stored keeps both.
+/// Returns the fields of a JSON object as policy parameters, or `None` if it is malformed. A
+/// duplicate name appears twice, because the stored text keeps both.
 pub fn read_parameters(object: &str) -> Option<Parameters<'_>> {
     let mut parameters = Parameters::default();
     let read = Reader::read(object, DATA_BOUNDS, |reader| {
@@ -103,18 +104,18 @@ pub fn read_parameters(object: &str) -> Option<Parameters<'_>> {
     read.ok().map(|()| parameters)
 }
 
-/// A moment as RFC 3339.
+/// Formats a time as RFC 3339.
 pub(crate) fn time(at: UnixMillis) -> String {
     let ms = at.get();
     prost_types::Timestamp {
         seconds: i64::try_from(ms / 1_000).unwrap_or(i64::MAX),
-        // Below a thousand million by construction.
+        // Always below one billion.
         nanos: i32::try_from(ms % 1_000 * 1_000_000).unwrap_or(0),
     }
     .to_string()
 }
 
-/// A duration as Go writes it, which clients read.
+/// Formats a duration as Go does, which is what clients expect.
 pub(crate) fn go_duration(ttl: Option<Ttl>) -> String {
     let seconds = ttl.map_or(0, Ttl::as_seconds);
     let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);

@@ -1,25 +1,25 @@
-//! The one reader of JSON. A text is read under bounds, so that a small one can't grow large in memory; what
-//! is taken from it is a part of it, as it was written. No name and no text in it has a meaning here.
+//! The JSON reader. It enforces limits so that a small input cannot expand in memory, and returns
+//! slices of the original text. It gives no special meaning to any key or string.
 
 use std::borrow::Cow;
 
 use tenure_core::policy::{Number, Value};
 
-/// How much a text may hold.
+/// Limits on a JSON document.
 #[derive(Clone, Copy)]
 pub(crate) struct Bounds {
-    /// Levels of objects and arrays.
+    /// Maximum nesting depth of objects and arrays.
     pub levels: usize,
-    /// Values, the whole and what is in it.
+    /// Maximum number of values, including the top-level one.
     pub values: usize,
-    /// Strings, keys included.
+    /// Maximum number of strings, including keys.
     pub strings: usize,
-    /// Bytes of one number.
+    /// Maximum length of one number.
     pub number_bytes: usize,
 }
 
 impl Bounds {
-    /// For texts that were read before: they are within their bounds.
+    /// No limits, for JSON that has already been checked.
     pub const NONE: Self = Self {
         levels: usize::MAX,
         values: usize::MAX,
@@ -28,30 +28,30 @@ impl Bounds {
     };
 }
 
-/// Why a text isn't read. It quotes nothing.
+/// A JSON parse error. It never includes any of the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JsonError {
-    /// It isn't JSON.
+    /// The input is not valid JSON.
     Broken,
-    /// It holds a number or a string that can't be read.
+    /// The input contains a number that is out of range or a string with an invalid escape.
     Unreadable,
-    /// It holds more of this than the bound allows.
+    /// The input exceeds the named limit.
     Beyond(&'static str, usize),
 }
 use JsonError::{Broken, Unreadable};
 
 type Result<T> = std::result::Result<T, JsonError>;
 
-/// Reads a text from its beginning to its end.
+/// A single-pass JSON reader.
 pub(crate) struct Reader<'a> {
     rest: &'a str,
     bounds: Bounds,
-    /// What is left of the bounds.
+    /// The remaining allowance under each limit.
     left: Bounds,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads a text whose whole is one value.
+    /// Reads a document that consists of exactly one value.
     pub fn read<T>(
         text: &'a str,
         bounds: Bounds,
@@ -69,13 +69,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next byte that is no white space.
+    /// Skips whitespace and returns the next byte.
     pub fn peek(&mut self) -> Option<u8> {
         self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
         self.rest.bytes().next()
     }
 
-    /// Takes this byte if it is next.
+    /// Consumes `byte` if it is next.
     fn take(&mut self, byte: u8) -> bool {
         let is_next = self.peek() == Some(byte);
         if is_next {
@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
         Ok(before)
     }
 
-    /// A value together with its text.
+    /// Reads a value and also returns its raw text.
     pub fn with_text<T>(
         &mut self,
         value: impl FnOnce(&mut Self) -> Result<T>,
@@ -106,8 +106,8 @@ impl<'a> Reader<'a> {
         Ok((text.get(..length).unwrap_or_default(), value))
     }
 
-    /// A value as policies compare it. They ask for nothing that is in an object, but what can't be read
-    /// there can't be read either.
+    /// Reads a value in the form that policies compare. Objects are validated, but their contents
+    /// are dropped because policies do not inspect them.
     pub fn value(&mut self) -> Result<Value<'a>> {
         Ok(match self.peek() {
             Some(b'{') => {
@@ -128,12 +128,13 @@ impl<'a> Reader<'a> {
                 "false" => Value::Bool(false),
                 _ => Value::Null,
             },
-            // By its digits: a whole number too large for those of a float is still that one.
+            // Parse from the digits, so that an integer too large for a float keeps its exact
+            // value.
             _ => Value::Number(Number::parse(self.number()?).ok_or(Unreadable)?),
         })
     }
 
-    /// Passes a value by.
+    /// Skips a value.
     pub fn skip(&mut self) -> Result<()> {
         match self.peek() {
             Some(b'{') => self.object(|reader, _| reader.skip()),
@@ -144,7 +145,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An object: `field` is told each name, and reads its value.
+    /// Reads an object. `field` receives each name and must consume its value.
     pub fn object(&mut self, mut field: impl FnMut(&mut Self, String) -> Result<()>) -> Result<()> {
         self.nested(b'{', b'}', |reader| {
             let name = reader.literal()?.into_owned();
@@ -153,7 +154,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// An array: `item` reads each value in it.
+    /// Reads an array. `item` must consume each value.
     pub fn array(&mut self, item: impl FnMut(&mut Self) -> Result<()>) -> Result<()> {
         self.nested(b'[', b']', item)
     }
@@ -181,7 +182,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// A string: what it says.
+    /// Reads a string and returns its unescaped contents.
     pub fn string(&mut self) -> Result<Cow<'a, str>> {
         self.count_value()?;
         self.literal()
@@ -213,14 +214,14 @@ impl<'a> Reader<'a> {
         let literal = self.split(end + 1)?;
         match literal.get(1..end).filter(|_| is_plain) {
             Some(text) => Ok(Cow::Borrowed(text)),
-            // Escapes and surrogates are the library's.
+            // `serde_json` handles escapes and surrogate pairs.
             None => serde_json::from_str(literal)
                 .map(Cow::Owned)
                 .map_err(|_| Unreadable),
         }
     }
 
-    /// `true`, `false` or `null`.
+    /// Reads `true`, `false` or `null`.
     fn word(&mut self) -> Result<&'a str> {
         self.count_value()?;
         let mut words = ["true", "false", "null"].into_iter();
@@ -228,7 +229,7 @@ impl<'a> Reader<'a> {
         self.split(found.ok_or(Broken)?.len())
     }
 
-    /// A number, as it is written.
+    /// Reads a number and returns its raw text.
     fn number(&mut self) -> Result<&'a str> {
         self.count_value()?;
         let of_number = |c: char| matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E');
@@ -248,7 +249,7 @@ fn less(left: usize, what: &'static str, bound: usize) -> Result<usize> {
     left.checked_sub(1).ok_or(JsonError::Beyond(what, bound))
 }
 
-/// The grammar of RFC 8259: `-? (0 | [1-9][0-9]*) (. [0-9]+)? ([eE] [+-]? [0-9]+)?`.
+/// Checks the grammar of RFC 8259: `-? (0 | [1-9][0-9]*) (. [0-9]+)? ([eE] [+-]? [0-9]+)?`.
 fn is_number(text: &str) -> bool {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let text = text.strip_prefix('-').unwrap_or(text);
@@ -278,7 +279,7 @@ mod tests {
         Reader::read(text, BOUNDS, Reader::value)
     }
 
-    /// As policies see what another reader has read.
+    /// Converts a `serde_json` value to the form that policies compare.
     fn as_seen(value: Other) -> Value<'static> {
         match value {
             Other::Null => Value::Null,
@@ -345,7 +346,7 @@ mod tests {
         }
     }
 
-    /// Texts that were changed at random are read, or refused, as another reader does.
+    /// Randomly mutated documents are accepted or rejected exactly as `serde_json` does.
     #[test]
     fn changed_texts_are_read_as_another_reader_reads_them() {
         const BYTES: &[u8] = b"{}[]:,\"\\ \n-+.01289aeEnulltrfsu\x00\x7f";
@@ -386,7 +387,7 @@ mod tests {
         }
         assert!(
             good > 1_000 && bad > 1_000,
-            "{good} {bad}: it proves little"
+            "too few valid ({good}) or invalid ({bad}) samples"
         );
     }
 
@@ -404,7 +405,7 @@ mod tests {
                 Ok(digits)
             );
         }
-        // No policy could compare it.
+        // Policies cannot compare a number of this size.
         assert!(read("1E400") == Err(Unreadable));
     }
 

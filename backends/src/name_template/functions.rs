@@ -1,5 +1,5 @@
-//! What templates of names can call: the functions of Vault's and OpenBao's SDK, and those of the language that make texts
-//! longer, with a bound.
+//! The functions available in username templates: those of the Vault and OpenBao SDKs, and
+//! size-limited versions of the built-in functions that can grow a string.
 
 use std::sync::{
     Arc,
@@ -17,14 +17,14 @@ use tenure_core::{
 
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_RANDOM_CHARS_MAX, TEMPLATE_UUIDS_MAX};
 
-/// So much of a hash stands for the end of a text.
+/// The number of hash characters that `truncate_sha256` appends.
 const HASH_CHARS: usize = 8;
 
 type Called = Result<Value, TemplateError>;
 
 /// Adds all functions to a template.
 pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) -> Template {
-    // Those of the language itself that make texts longer.
+    // The built-in functions that can grow a string.
     let names = ["print", "println", "printf", "html", "js", "urlquery"];
     let template = names.into_iter().fold(template, |template, name| {
         template.func(name, move |args| bounded(name, args))
@@ -77,7 +77,8 @@ pub(super) fn add(template: Template, now: UnixMillis, random: &mut dyn Random) 
         })
 }
 
-/// Random characters, which are drawn before: a template can't hold the source.
+/// Returns the `random` function. The characters are generated in advance, because a template
+/// cannot borrow the random source.
 fn characters(random: &mut dyn Random) -> impl Fn(&[Value]) -> Called + Send + Sync + use<> {
     let (mut drawn, used) = (String::new(), AtomicUsize::new(0));
     push_base62(random, TEMPLATE_RANDOM_CHARS_MAX, &mut drawn);
@@ -87,7 +88,7 @@ fn characters(random: &mut dyn Random) -> impl Fn(&[Value]) -> Called + Send + S
         let part = drawn.get(from..from.saturating_add(count));
         let most = TEMPLATE_RANDOM_CHARS_MAX;
         part.map(text)
-            .ok_or_else(|| failed(format!("at most {most} random characters")))
+            .ok_or_else(|| failed(format!("a template can generate at most {most} random characters")))
     }
 }
 
@@ -101,12 +102,12 @@ fn uuids(random: &mut dyn Random) -> impl Fn(&[Value]) -> Called + Send + Sync +
     let used = AtomicUsize::new(0);
     move |_| {
         let drawn = drawn.get(used.fetch_add(1, Relaxed)).map(text);
-        drawn.ok_or_else(|| failed(format!("at most {TEMPLATE_UUIDS_MAX} UUIDs")))
+        drawn.ok_or_else(|| failed(format!("a template can generate at most {TEMPLATE_UUIDS_MAX} UUIDs")))
     }
 }
 
-/// A function of the language, for texts that aren't long: a template that doubles one again and again would take all
-/// memory.
+/// Calls a built-in function with limits on its input and output. Otherwise a template that
+/// repeatedly doubles a string could exhaust memory.
 fn bounded(name: &str, args: &[Value]) -> Called {
     are_short(args)?;
     let places: String = (0..args.len())
@@ -129,7 +130,7 @@ fn is_short(bytes: usize) -> Result<(), TemplateError> {
     let most = TEMPLATE_BYTES_MAX;
     match bytes <= most {
         true => Ok(()),
-        false => Err(failed(format!("a text has more than {most} bytes"))),
+        false => Err(failed(format!("a string exceeds {most} bytes"))),
     }
 }
 
@@ -147,15 +148,15 @@ fn shown(value: Option<&Value>) -> String {
 
 fn decoded(bytes: Option<Vec<u8>>) -> Called {
     let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
-    short(text.ok_or_else(|| failed("a text can't be decoded".to_owned()))?)
+    short(text.ok_or_else(|| failed("failed to decode a string".to_owned()))?)
 }
 
-/// The length that is given first, which is `least` at least.
+/// Returns the first argument as a length of at least `min`.
 fn length(args: &[Value], least: usize) -> Result<usize, TemplateError> {
     let number = args.first().and_then(Value::as_int);
     let number = number.and_then(|number| usize::try_from(number).ok());
     let number = number.filter(|number| *number >= least);
-    number.ok_or_else(|| failed(format!("a length is missing, which is {least} at least")))
+    number.ok_or_else(|| failed(format!("the length argument must be at least {least}")))
 }
 
 fn cut(text: &str, length: usize) -> &str {
@@ -166,7 +167,7 @@ fn hash(text: &str) -> String {
     hex::encode(digest(&SHA256, text.as_bytes()))
 }
 
-/// Whether a text fits a pattern, in which * stands for any characters.
+/// Returns whether `text` matches a pattern in which `*` matches any characters.
 pub(crate) fn fits(pattern: &str, text: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else {
         return pattern == text;

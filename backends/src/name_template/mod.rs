@@ -1,4 +1,5 @@
-//! Names of what is made in other systems, written in Go's template language as Vault has it: each is another one.
+//! Username templates for external systems. They use Go's template language, as in Vault, and must
+//! produce a unique name each time.
 
 pub(crate) mod functions;
 
@@ -8,7 +9,7 @@ use tenure_core::{random::Random, refusal::Refusal, types::UnixMillis};
 use self::functions::text;
 use crate::limits::{TEMPLATE_BYTES_MAX, TEMPLATE_TURNS_MAX};
 
-/// Refuses a template that can't be read, or that doesn't make a new name each time.
+/// Rejects a template that is invalid or that produces the same name twice.
 pub(crate) fn check(
     field: &str,
     mut name: impl FnMut() -> Result<String, String>,
@@ -17,16 +18,16 @@ pub(crate) fn check(
     match name()? == name()? {
         true => Err(Refusal::argument(
             field,
-            "each name has to be another one: use random",
+            "must produce a unique name each time; use the random function",
         )),
         false => Ok(()),
     }
 }
 
-/// What a template makes of these entries.
+/// Renders a template with the given variables.
 ///
 /// # Errors
-/// Why it makes nothing.
+/// Returns a message if the template is invalid or fails to execute.
 pub(crate) fn render<const N: usize>(
     template: &str,
     entries: [(&str, &str); N],
@@ -34,15 +35,15 @@ pub(crate) fn render<const N: usize>(
     random: &mut dyn Random,
 ) -> Result<String, String> {
     if template.len() > TEMPLATE_BYTES_MAX {
-        return Err(format!("a template has at most {TEMPLATE_BYTES_MAX} bytes"));
+        return Err(format!("a template must be at most {TEMPLATE_BYTES_MAX} bytes"));
     }
-    // Without a name of its own it can't call itself.
+    // An unnamed template cannot call itself.
     let empty = Template::new("").max_range_iters(TEMPLATE_TURNS_MAX);
     let template = functions::add(empty, now, random).parse(template);
     let data = Value::from_entries(entries.map(|(name, value)| (name.to_owned(), text(value))));
     let template = template.map_err(|error| error.to_string())?;
     if !template.templates().is_empty() {
-        return Err("a template defines no others".to_owned());
+        return Err("a template must not define other templates".to_owned());
     }
     let name = template.execute_to_string(&data);
     name.map_err(|error| error.to_string())

@@ -1,5 +1,5 @@
-//! password-policy: how passwords are drawn that are set in other systems. Backends name a policy; it is always mounted at
-//! `sys/policies/password`.
+//! Password policies, which define how passwords for external systems are generated. Other backends
+//! refer to a policy by name. This backend is always mounted at `sys/policies/password`.
 
 mod policy;
 
@@ -25,7 +25,8 @@ use crate::{
 const POLICY: Field = Field::new(
     "policy",
     FieldKind::Text,
-    "The policy in HCL or JSON, plain or in base64: length, and a rule \"charset\" for each set of characters.",
+    "Policy in HCL or JSON, optionally base64-encoded. It sets length, and has one \
+     \"charset\" rule for each character set.",
 )
 .required();
 
@@ -35,11 +36,11 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Secrets,
     version: None,
     built_in: true,
-    help: "Says how passwords are drawn that are set in other systems, such as those of database users. It is always \
-           mounted, at sys/policies/password.",
+    help: "Defines how passwords for external systems, such as those of database users, are \
+         generated. This backend is always mounted at sys/policies/password.",
     endpoints: &[
-        Endpoint::new(Verb::List, "", list, "Lists the names of all policies."),
-        Endpoint::new(Verb::Read, "{name}", read, "Reads a policy."),
+        Endpoint::new(Verb::List, "", list, "List all password policies."),
+        Endpoint::new(Verb::Read, "{name}", read, "Read a password policy."),
         Endpoint {
             fields: &[POLICY],
             exists: Some(exists),
@@ -48,19 +49,20 @@ pub static BACKEND: Backend = Backend {
                 "passwords are generated from the operating system's entropy",
             )
             .with_default("platform")],
-            ..Endpoint::new(Verb::Write, "{name}", write, "Makes or replaces a policy.")
+            ..Endpoint::new(Verb::Write, "{name}", write, "Create or replace a password policy.")
         },
         Endpoint::new(
             Verb::Delete,
             "{name}",
             delete,
-            "Deletes a policy. Who names it gets no passwords from then on.",
+            "Delete a password policy. Configurations that refer to it can no longer \
+             generate passwords.",
         ),
         Endpoint::new(
             Verb::Read,
             "{name}/generate",
             generate,
-            "Draws a password, which is kept nowhere.",
+            "Generate a password from the policy. The password is not stored.",
         ),
     ],
     no_such_path: NO_SUCH_PATH,
@@ -68,7 +70,7 @@ pub static BACKEND: Backend = Backend {
     periodic: None,
 };
 
-/// A policy as it was written.
+/// A stored policy, as its original text.
 #[derive(prost::Message)]
 struct Kept {
     #[prost(string, tag = "1")]
@@ -79,10 +81,10 @@ impl Record for Kept {
     const KIND: u8 = 0;
 }
 
-/// The policy of this name, for any backend; `None`: there is none.
+/// Returns the named policy, if it exists. Any backend can call this.
 ///
 /// # Errors
-/// The state can't be read.
+/// Fails if the state cannot be read.
 pub(crate) fn find(context: Context<'_>, name: &str) -> Result<Option<Policy>, Refusal> {
     let view = context.view;
     let mount = built_in_id(view, PASSWORD_POLICIES);

@@ -1,4 +1,5 @@
-//! A password policy: how long passwords are, and how many characters of which sets stand in them.
+//! Parses password policies and generates passwords from them. A policy sets the length and the
+//! minimum number of characters from each set.
 
 use std::collections::BTreeSet;
 
@@ -16,21 +17,22 @@ const RULE: &str = "rule";
 const CHARSET: &str = "charset";
 const MIN_CHARS: &str = "min-chars";
 
-/// How passwords are drawn.
+/// A parsed password policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
     length: usize,
     rules: Vec<Rule>,
 }
 
-/// Characters, and how many of them stand in a password at least.
+/// A character set, and the minimum number of its characters in a password.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Rule {
     charset: Vec<char>,
     min_chars: usize,
 }
 
-/// 20 letters, digits and dashes, some of each.
+/// The default policy: 20 characters, with at least one lower-case letter, upper-case letter, digit
+/// and dash.
 impl Default for Policy {
     fn default() -> Self {
         let sets = [
@@ -51,10 +53,10 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Reads a policy as Vault and OpenBao have them.
+    /// Parses a policy in the format of Vault and OpenBao.
     ///
     /// # Errors
-    /// It is none, or none that a password can follow.
+    /// Fails if the policy is malformed or no password can satisfy it.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         let (mut length, mut rules) = (None, Vec::new());
         for item in hcl::read(text).map_err(wrong)?.items {
@@ -80,32 +82,32 @@ impl Policy {
         if !PASSWORD_CHARS.contains(&self.length) {
             let (from, to) = (PASSWORD_CHARS.start(), PASSWORD_CHARS.end());
             return Err(wrong(format!(
-                "length: passwords have {from} to {to} characters"
+                "length must be {from} to {to}"
             )));
         }
         if self.rules.len() > PASSWORD_RULES_MAX {
-            let problem = format!("rule: a policy has {PASSWORD_RULES_MAX} at most");
+            let problem = format!("must have at most {PASSWORD_RULES_MAX} rules");
             return Err(wrong(problem));
         }
         let all = self.charset();
         if all.is_empty() || all.len() > PASSWORD_CHARSET_MAX {
-            let problem = format!("its rules have 1 to {PASSWORD_CHARSET_MAX} characters together");
+            let problem = format!("the rules must contain 1 to {PASSWORD_CHARSET_MAX} distinct characters in total");
             return Err(wrong(problem));
         }
         if all.iter().any(|character| character.is_control()) {
-            return Err(wrong("a charset holds a control character"));
+            return Err(wrong("a charset contains a control character"));
         }
         if self.rules.iter().any(|rule| rule.charset.is_empty()) {
             return Err(wrong("a rule has no charset"));
         }
         let least = self.rules.iter().map(|rule| rule.min_chars);
         match least.fold(0, usize::saturating_add) > self.length {
-            true => Err(wrong("its rules ask for more characters than length")),
+            true => Err(wrong("the rules require more characters than length allows")),
             false => Ok(()),
         }
     }
 
-    /// The characters of all rules, each once.
+    /// Returns the distinct characters of all rules.
     fn charset(&self) -> Vec<char> {
         let all = self
             .rules
@@ -114,8 +116,9 @@ impl Policy {
         all.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// A new password. Each that follows the rules is as likely as any other, unless they are so narrow that one is
-    /// hardly ever found by chance: then what they ask for is drawn first.
+    /// Generates a password, uniformly among those that satisfy the rules. If the rules are so
+    /// strict that random candidates keep failing, it picks the required characters first and
+    /// shuffles.
     pub fn generate(&self, random: &mut dyn Random) -> Secret<String> {
         let all = self.charset();
         for _ in 0..PASSWORD_DRAWS_MAX {
@@ -145,7 +148,7 @@ impl Rule {
     fn read(block: Block) -> Result<Self, Refusal> {
         if !matches!(block.labels.as_slice(), [kind] if kind.text == CHARSET) {
             return Err(wrong(format!(
-                "{}: the only rules are \"charset\"",
+                "{}: only \"charset\" rules are supported",
                 block.at
             )));
         }
@@ -156,7 +159,7 @@ impl Rule {
                     let characters: BTreeSet<char> = text.text.chars().collect();
                     rule.charset = characters.into_iter().collect();
                 }
-                (CHARSET, _) => return Err(wrong(format!("{}: charset is a text", node.at))),
+                (CHARSET, _) => return Err(wrong(format!("{}: charset must be a string", node.at))),
                 (MIN_CHARS | "min_chars", _) => rule.min_chars = whole(&node, MIN_CHARS)?,
                 _ => return Err(wrong(format!("{}: unknown key", key.at))),
             }
@@ -185,7 +188,7 @@ fn whole(node: &Node, name: &str) -> Result<usize, Refusal> {
         Some(Scalar::Whole(number)) => usize::try_from(number).ok(),
         _ => None,
     };
-    number.ok_or_else(|| wrong(format!("{}: {name} is a whole number from 0 on", node.at)))
+    number.ok_or_else(|| wrong(format!("{}: {name} must be a non-negative integer", node.at)))
 }
 
 fn wrong(problem: impl std::fmt::Display) -> Refusal {
@@ -216,7 +219,7 @@ rule "charset" {
             {"charset": {"charset": "abcdefghijklmnopqrstuvwxyz", "min-chars": 1}},
             {"charset": {"charset": "0123456789", "min-chars": 2}}]}"#;
         assert_eq!(Policy::parse(USUAL).unwrap(), Policy::parse(json).unwrap());
-        // By chance nobody finds one of these.
+        // A fully random candidate almost never satisfies this policy.
         let narrow = r#"length = 40
             rule "charset" { charset = "ab" min-chars = 30 }
             rule "charset" { charset = "xyz0123456789!?" min-chars = 10 }"#;
@@ -251,13 +254,13 @@ rule "charset" {
             ("", "length is missing"),
             ("length = 3", "4 to 100"),
             ("length = 101", "4 to 100"),
-            ("length = 20", "its rules have 1 to"),
+            ("length = 20", "the rules must contain 1 to"),
             (&format!("length = 4 {rule}"), "more characters than length"),
-            (&format!("length = -1 {rule}"), "whole number"),
+            (&format!("length = -1 {rule}"), "non-negative integer"),
             (&format!("length = 20 width = 1 {rule}"), "unknown key"),
             (
                 r#"length = 20 rule "regex" { charset = "a" }"#,
-                "the only rules",
+                "only \"charset\" rules",
             ),
             (r#"length = 20 rule "charset" { min-chars = 1 }"#, "1 to"),
             (
@@ -266,7 +269,7 @@ rule "charset" {
             ),
             (
                 &format!("length = 20 {}", charset.repeat(PASSWORD_RULES_MAX + 1)),
-                "rule: a policy has 32 at most",
+                "must have at most 32 rules",
             ),
             ("length = ", "policy: "),
         ] {

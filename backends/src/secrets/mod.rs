@@ -1,4 +1,4 @@
-//! Secrets engines: each keeps or makes secrets below the path that it is mounted at.
+//! Secrets engines. Each stores or generates secrets under its mount path.
 
 pub mod aws;
 pub mod cubbyhole;

@@ -1,4 +1,4 @@
-//! How AWS is called, and how long leases live.
+//! The AWS engine's root credentials, endpoints and lease settings.
 
 use serde_json::json;
 use tenure_core::{
@@ -21,44 +21,44 @@ use crate::{
 const ACCESS_KEY: Field = Field::new(
     "access_key",
     FieldKind::Text,
-    "Id of the access key of a user who may make and delete others. None: the keys that the node finds, in its \
-     environment, in AWS's files, or from the machine or pod that it runs on.",
+    "Access key ID of an IAM user that can create and delete users. If unset, the node uses \
+     credentials from its environment, the AWS configuration files, or its instance or pod.",
 );
 const SECRET_KEY: Field = Field::new(
     "secret_key",
     FieldKind::Text,
-    "The secret that belongs to access_key.",
+    "Secret access key for access_key.",
 )
 .secret();
 const REGION: Field = Field::new(
     "region",
     FieldKind::Text,
-    "Region of the calls: it also tells which part of AWS is called.",
+    "AWS region for API calls. It also selects the AWS partition.",
 );
 pub(crate) const IAM_ENDPOINT: Field = Field::new(
     "iam_endpoint",
     FieldKind::Text,
-    "Where IAM is, if not at AWS's own address.",
+    "Custom IAM endpoint. Defaults to the AWS endpoint.",
 );
 pub(crate) const STS_ENDPOINT: Field = Field::new(
     "sts_endpoint",
     FieldKind::Text,
-    "Where STS is, if not at AWS's own address.",
+    "Custom STS endpoint. Defaults to the AWS endpoint.",
 );
 pub(crate) const STS_REGION: Field = Field::new(
     "sts_region",
     FieldKind::Text,
-    "Region of the calls of STS; none: as region says.",
+    "AWS region for STS calls. In the secrets engine, it defaults to region.",
 );
 pub(crate) const RETRIES: Field = Field::new(
     "max_retries",
     FieldKind::Text,
-    "How often a call is made again that AWS had no time for; -1: as usual.",
+    "Maximum number of retries after a transient AWS error, or -1 for the default.",
 );
 const TEMPLATE: Field = Field::new(
     "username_template",
     FieldKind::Text,
-    "A template in Go's language that makes the names of new users and sessions.",
+    "Go template that generates the names of new users and sessions.",
 );
 
 pub(super) const ROOT_FIELDS: &[Field] = &[
@@ -75,19 +75,19 @@ pub(super) const ROOT_FIELDS: &[Field] = &[
 const LEASE: Field = Field::new(
     "lease",
     FieldKind::Duration,
-    "How long a lease lives; 0: as long as the mount says.",
+    "Default TTL of a lease. If 0, the mount's default TTL applies.",
 )
 .required();
 const LEASE_MAX: Field = Field::new(
     "lease_max",
     FieldKind::Duration,
-    "How long it lives at most, renewals included; 0: as long as the mount says.",
+    "Maximum lifetime of a lease, including renewals. If 0, the mount's maximum TTL applies.",
 )
 .required();
 
 pub(super) const LEASE_FIELDS: &[Field] = &[LEASE, LEASE_MAX];
 
-/// How AWS is called.
+/// The stored root configuration.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Root {
@@ -103,10 +103,10 @@ pub(super) struct Root {
     sts_endpoint: String,
     #[prost(string, tag = "6")]
     sts_region: String,
-    /// `None`: as usual.
+    /// If `None`, the default applies.
     #[prost(uint32, optional, tag = "7")]
     retries_max: Option<u32>,
-    /// Empty: the usual one.
+    /// If empty, the default template applies.
     #[prost(string, tag = "8")]
     username_template: String,
 }
@@ -116,12 +116,12 @@ impl Record for Root {
 }
 
 impl Root {
-    /// What is configured; nothing is as good as a configuration that says nothing.
+    /// Returns the stored configuration, or the defaults if there is none.
     pub fn of(scope: &Scope<'_>) -> Result<Self, Refusal> {
         Ok(scope.get::<Self>("")?.unwrap_or_default())
     }
 
-    /// The same with another key.
+    /// Returns a copy with a different access key.
     pub fn with_key(&self, id: &str, secret: &str) -> Self {
         Self {
             access_key: id.to_owned(),
@@ -137,7 +137,7 @@ impl Root {
         }
     }
 
-    /// Who calls AWS, and where.
+    /// Returns the credentials and endpoints for AWS calls.
     pub fn account(&self) -> AwsAccount {
         let sts_region = match self.sts_region.as_str() {
             "" => &self.region,
@@ -159,7 +159,7 @@ impl Root {
     }
 }
 
-/// How long the leases on users live. A time of 0 says nothing.
+/// The lease settings for IAM users. A duration of 0 means unset.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Lease {
     #[prost(uint64, tag = "1")]
@@ -173,14 +173,14 @@ impl Record for Lease {
 }
 
 impl Lease {
-    /// The usual life and the longest one.
+    /// Returns the default and maximum TTL.
     pub fn of(scope: &Scope<'_>) -> Result<(Option<Ttl>, Option<Ttl>), Refusal> {
         let lease = scope.get::<Self>("")?.unwrap_or_default();
         Ok((lifetime(lease.default_s), lifetime(lease.max_s)))
     }
 }
 
-/// A time of 0 says nothing.
+/// Converts seconds to a TTL, treating 0 as unset.
 pub(super) fn lifetime(seconds: u64) -> Option<Ttl> {
     let ttl = Ttl::from_seconds(seconds).ok();
     ttl.filter(|ttl| !ttl.is_zero())
@@ -230,7 +230,7 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     }
     if root.access_key != before {
         check_account(request, &root)?;
-        // What it knows is about the keys of somebody else.
+        // An unfinished rotation applied to the previous key.
         request.delete::<Rotation>("");
     }
     request.put("", &root)?;
@@ -240,12 +240,13 @@ pub(super) fn write_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// Refuses a key of another account while users are there: nobody would end them.
+/// Rejects a key from another account while issued IAM users exist, because they could no longer be
+/// deleted.
 fn check_account(request: &Request<'_>, root: &Root) -> Result<(), Refusal> {
     let Some(of_users) = creds::account_of_users(request)? else {
         return Ok(());
     };
-    // The old key isn't asked: it may be gone. The new one may have been made a moment ago.
+    // Use only the new key, since the old one may be deleted. The new key may still be propagating.
     let own = request.ask_aws(AwsCall {
         account: root.account(),
         asked: AwsQuestion::NewKeys,
@@ -254,12 +255,12 @@ fn check_account(request: &Request<'_>, root: &Root) -> Result<(), Refusal> {
         true => Ok(()),
         false => Err(Refusal::argument(
             ACCESS_KEY.name,
-            "users that were made in another account are still there: revoke their leases first",
+            "IAM users issued in another account still exist; revoke their leases first",
         )),
     }
 }
 
-/// Takes over an access key with its secret: neither is of use without the other.
+/// Updates an access key ID and its secret, which must be set together.
 pub(crate) fn change_keys(
     request: &Request<'_>,
     (id_field, id): (&Field, &mut String),
@@ -278,23 +279,23 @@ pub(crate) fn change_keys(
     let is_graphic = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
     for (field, text) in [(id_field, &*id), (secret_field, &*secret)] {
         if !is_graphic(text) {
-            return Err(Refusal::argument(field.name, "no key has such characters"));
+            return Err(Refusal::argument(field.name, "contains invalid characters"));
         }
     }
     match (id.is_empty(), secret.is_empty()) {
         (true, false) => Err(Refusal::argument(
             id_field.name,
-            "a secret needs its access key",
+            "is required when the secret key is set",
         )),
         (false, true) => Err(Refusal::argument(
             secret_field.name,
-            "an access key needs its secret",
+            "is required when the access key is set",
         )),
         _ => Ok(()),
     }
 }
 
-/// Takes over a region, which is a part of addresses.
+/// Updates a region. It becomes part of host names, so its characters are restricted.
 pub(crate) fn change_region(
     request: &Request<'_>,
     field: &Field,
@@ -305,14 +306,14 @@ pub(crate) fn change_region(
     };
     let is_good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if region.len() > 64 || !region.chars().all(is_good) {
-        let problem = "a region is small letters, digits and dashes";
+        let problem = "must be at most 64 lower-case letters, digits and dashes";
         return Err(Refusal::argument(field.name, problem));
     }
     *kept = region;
     Ok(())
 }
 
-/// Takes over the address of a service, and warns of plain text that leaves the machine.
+/// Updates a service endpoint. Returns a warning if it uses plain HTTP to a non-loopback address.
 pub(crate) fn change_address(
     request: &Request<'_>,
     field: &Field,
@@ -321,7 +322,7 @@ pub(crate) fn change_address(
     let Some(url) = request.text(field)? else {
         return Ok(None);
     };
-    // A host alone is meant as AWS's own clients mean it.
+    // A bare host means HTTPS, as in the AWS SDKs.
     let url = match url.is_empty() || url.contains("://") {
         true => url,
         false => format!("https://{url}"),
@@ -334,7 +335,7 @@ pub(crate) fn change_address(
         !host.is_empty() && host.chars().all(is_good)
     };
     if !url.is_empty() && !host.is_some_and(is_host) {
-        let problem = "https:// and a host, perhaps with a port";
+        let problem = "must be a URL with only a host and an optional port, such as https://host:443";
         return Err(Refusal::argument(field.name, problem));
     }
     let address = host.and_then(|host| host.parse::<std::net::SocketAddr>().ok());
@@ -342,13 +343,14 @@ pub(crate) fn change_address(
     *kept = url;
     Ok((is_plain && !is_local).then(|| {
         format!(
-            "{}: its answers cross the network in plain text, and whoever can change them is believed",
+            "{}: the endpoint does not use TLS, so anyone on the network path can read and \
+             forge its responses",
             field.name
         )
     }))
 }
 
-/// How often to try again: `Some(None)` is the usual number.
+/// Returns the `max_retries` field. `Some(None)` selects the default.
 pub(crate) fn retries(request: &Request<'_>) -> Result<Option<Option<u32>>, Refusal> {
     let Some(text) = request.text(&RETRIES)? else {
         return Ok(None);
@@ -360,7 +362,7 @@ pub(crate) fn retries(request: &Request<'_>) -> Result<Option<Option<u32>>, Refu
         .parse()
         .ok()
         .filter(|number| *number <= AWS_RETRIES_MAX);
-    let problem = format!("a number from 0 to {AWS_RETRIES_MAX}, or -1");
+    let problem = format!("must be 0 to {AWS_RETRIES_MAX}, or -1 for the default");
     let number = number.ok_or_else(|| Refusal::argument(RETRIES.name, problem))?;
     Ok(Some(Some(number)))
 }
@@ -383,12 +385,12 @@ pub(super) fn write_lease(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         (&LEASE_MAX, &mut lease.max_s),
     ] {
         if request.is_negative(field) {
-            return Err(Refusal::argument(field.name, "not below zero"));
+            return Err(Refusal::argument(field.name, "must not be negative"));
         }
         *seconds = request.duration(field)?.map_or(0, Ttl::as_seconds);
     }
     if lease.max_s > 0 && lease.default_s > lease.max_s {
-        return Err(Refusal::argument(LEASE.name, "longer than lease_max"));
+        return Err(Refusal::argument(LEASE.name, "must not exceed lease_max"));
     }
     request.put("", &lease)?;
     Ok(Reply::default())

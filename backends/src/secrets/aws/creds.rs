@@ -1,4 +1,4 @@
-//! Keys: those of users that are made for them, and temporary ones.
+//! Issues AWS credentials: access keys of new IAM users, and temporary STS credentials.
 
 use std::collections::BTreeMap;
 
@@ -25,49 +25,51 @@ use crate::{
     request::{Request, Scope},
 };
 
-/// What makes the names of users and sessions.
+/// The default template for user and session names.
 pub(super) const DEFAULT_TEMPLATE: &str = r#"{{ if (eq .Type "STS") }}{{ printf "vault-%s-%s" (unix_time) (random 20) | truncate 32 }}{{ else }}{{ printf "vault-%s-%s-%s" (printf "%s-%s" .DisplayName .PolicyName | truncate 42) (unix_time) (random 20) | truncate 64 }}{{ end }}"#;
-/// What they belong to, as templates have it.
+/// The values of `.Type` in a template.
 const USER: &str = "IAM User";
 const SESSION: &str = "STS";
-/// As whose credentials they are kept: there is one account.
+/// The connection name under which all of a mount's credentials are stored, since a mount has one
+/// account.
 pub(super) const CONNECTION: &str = "root";
 
 const ROLE_ARN: Field = Field::new(
     "role_arn",
     FieldKind::Text,
-    "The role of AWS to assume, if the role has several.",
+    "ARN of the IAM role to assume. Required if the role allows several.",
 );
 const SESSION_NAME: Field = Field::new(
     "role_session_name",
     FieldKind::Text,
-    "Name of the session of an assumed role; none: one is made.",
+    "Session name for an assumed role. Generated if omitted.",
 );
 const TTL: Field = Field::new(
     "ttl",
     FieldKind::Duration,
-    "How long temporary keys live; none: as long as the role says.",
+    "TTL of temporary credentials. Defaults to the role's default_sts_ttl.",
 );
 const MFA_CODE: Field = Field::new(
     "mfa_code",
     FieldKind::Text,
-    "The code that the role's device shows now.",
+    "Current code from the role's MFA device.",
 )
 .secret();
 
 pub(super) const FIELDS: &[Field] = &[ROLE_ARN, SESSION_NAME, TTL, MFA_CODE];
 
-/// What is to be known of a user to end it.
+/// The data needed to revoke an IAM user.
 #[derive(Clone, PartialEq, prost::Message)]
 struct User {
     #[prost(string, tag = "1")]
     name: String,
-    /// Id of the account that it is made in.
+    /// The ID of the account in which the user is created.
     #[prost(string, tag = "2")]
     account: String,
 }
 
-/// The account of a user that isn't ended yet; `None`: there is no such user.
+/// Returns the account ID of any IAM user that is not yet revoked, or `None` if there is no such
+/// user.
 pub(super) fn account_of_users(request: &Request<'_>) -> Result<Option<String>, Refusal> {
     let view = request.context.view;
     let connection = credential::connection_key(view, request.mount.id, CONNECTION);
@@ -87,7 +89,7 @@ fn user_of(record: &CredentialRecord) -> Result<User, ReadError> {
     })
 }
 
-/// Letters and signs that AWS takes in names; others become an underscore.
+/// Replaces characters that AWS does not allow in names with underscores.
 fn plain(text: &str) -> String {
     let is_good = |c: char| c.is_ascii_alphanumeric() || "+=,.@_-".contains(c);
     text.chars()
@@ -95,7 +97,7 @@ fn plain(text: &str) -> String {
         .collect()
 }
 
-/// A new name of this type.
+/// Generates a user or session name from the template.
 fn name(
     template: &str,
     kind: &str,
@@ -115,12 +117,12 @@ fn name(
     match (2..=longest).contains(&name.len()) && plain(&name) == name {
         true => Ok(name),
         false => Err(format!(
-            "a name has 2 to {longest} letters, digits and signs among +=,.@_-"
+            "a name must be 2 to {longest} characters: letters, digits or any of +=,.@_-"
         )),
     }
 }
 
-/// Refuses a template that doesn't make a new name each time.
+/// Rejects a template that does not produce a valid, unique name each time.
 pub(super) fn check_template(
     field: &str,
     template: &str,
@@ -132,12 +134,12 @@ pub(super) fn check_template(
     Ok(())
 }
 
-/// Makes keys by a role.
+/// Handles `creds/{name}`.
 pub(super) fn make(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     make_below("creds", request)
 }
 
-/// The same, by the path of temporary ones.
+/// Handles `sts/{name}`.
 pub(super) fn make_sts(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     make_below("sts", request)
 }
@@ -164,13 +166,14 @@ fn make_user(
     let user = name(root.template(), USER, role_name, request);
     let user = user.map_err(|problem| Refusal::argument("username_template", problem))?;
     let (ttl, max_ttl) = Lease::of(request)?;
-    // Whoever ends the user may have keys of another account by then, which knows nothing of it.
+    // Record the account ID. By revocation time, the root credentials may belong to another
+    // account, which would not find the user.
     let identity = request.ask_aws(AwsCall {
         account: root.account(),
         asked: AwsQuestion::Action(AwsAction::sts("GetCallerIdentity")),
     })?;
     let account = identity.get("Account").filter(|id| !id.is_empty());
-    let account = account.ok_or_else(|| unreachable("the answer names no account"))?;
+    let account = account.ok_or_else(|| unreachable("the response contains no account ID"))?;
     let data = User {
         name: user.clone(),
         account: account.to_owned(),
@@ -204,7 +207,8 @@ fn make_user(
     })
 }
 
-/// The user has its rights before it has a key.
+/// Returns the actions that create an IAM user. Permissions are attached before the access key is
+/// created.
 fn actions_of_user(user: &str, role_name: &str, role: &Role) -> Vec<AwsAction> {
     let of_user = |name| AwsAction::iam(name).with("UserName", user);
     let mut actions = vec![
@@ -225,7 +229,7 @@ fn actions_of_user(user: &str, role_name: &str, role: &Role) -> Vec<AwsAction> {
     actions
 }
 
-/// Temporary keys. They end by themselves, and nobody can end them before.
+/// Issues temporary credentials. They expire on their own and cannot be revoked early.
 fn make_session(
     request: &mut Request<'_>,
     (role_name, role): (&str, &Role),
@@ -263,7 +267,7 @@ fn make_session(
         account: root.account(),
         asked: AwsQuestion::Action(action),
     })?;
-    let keys = shown_session(values, ttl).ok_or_else(|| unreachable("the answer holds no keys"))?;
+    let keys = shown_session(values, ttl).ok_or_else(|| unreachable("the response contains no credentials"))?;
     let granted = request.lend(path, ttl)?;
     Ok(Reply {
         warnings: granted.warnings,
@@ -289,7 +293,7 @@ fn shown_session(values: &AwsValues, ttl: Ttl) -> Option<Value> {
 
 fn life_of_session(request: &Request<'_>, role: &Role) -> Result<Ttl, Refusal> {
     if request.is_negative(&TTL) {
-        return Err(Refusal::argument(TTL.name, "not below zero"));
+        return Err(Refusal::argument(TTL.name, "must not be negative"));
     }
     let asked = request.duration(&TTL)?.filter(|ttl| !ttl.is_zero());
     let usual = Ttl::from_seconds(AWS_STS_TTL_S_DEFAULT).unwrap_or_default();
@@ -305,17 +309,17 @@ fn role_arn(request: &Request<'_>, role: &Role) -> Result<String, Refusal> {
         (Some(arn), allowed) if allowed.contains(&arn) => Ok(arn),
         (Some(_), _) => Err(Refusal::argument(
             ROLE_ARN.name,
-            "the role doesn't allow it",
+            "is not in the role's role_arns",
         )),
         (None, [arn]) => Ok(arn.clone()),
         (None, _) => Err(Refusal::argument(
             ROLE_ARN.name,
-            "the role has several: say which one",
+            "is required because the role has several role_arns",
         )),
     }
 }
 
-/// The name that is asked for, or a new one.
+/// Returns the requested session name, or generates one.
 fn session_name(
     request: &mut Request<'_>,
     root: &Root,
@@ -327,7 +331,7 @@ fn session_name(
             true => Ok(asked),
             false => Err(Refusal::argument(
                 SESSION_NAME.name,
-                "2 to 64 letters, digits and signs among +=,.@_-",
+                "must be 2 to 64 characters: letters, digits or any of +=,.@_-",
             )),
         };
     }
@@ -335,7 +339,7 @@ fn session_name(
     name.map_err(|problem| Refusal::argument("username_template", problem))
 }
 
-/// A user that is to be ended.
+/// Returns how to revoke the IAM user of a credential record.
 pub(crate) fn end(scope: &Scope<'_>, record: &CredentialRecord) -> Result<EndedAwsUser, Refusal> {
     let user = user_of(record)?;
     let known_from = record.created.saturating_add_ms(AWS_MISSING_USER_MS_MAX);

@@ -1,4 +1,5 @@
-//! aws: keys of AWS, each on a lease: users of IAM that are made for it, and temporary keys of STS.
+//! The AWS secrets engine: issues leased AWS credentials, either as new IAM users or as temporary
+//! STS credentials.
 
 mod config;
 mod creds;
@@ -19,7 +20,7 @@ use crate::{
 
 pub(crate) use self::creds::end;
 
-/// What is said of AWS in the same way where people log in.
+/// Configuration fields shared with the AWS auth method.
 pub(crate) mod settings {
     pub(crate) use super::config::{
         IAM_ENDPOINT, RETRIES, STS_ENDPOINT, STS_REGION, change_address, change_keys,
@@ -45,14 +46,16 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Secrets,
     version: None,
     built_in: false,
-    help: "Makes access keys of AWS. A role of the type iam_user has a user made for each lease, who is deleted with all \
-           that it has when the lease ends; the other types give temporary keys, which end by themselves.",
+    help: "Issues AWS credentials. A role of type iam_user creates an IAM user for each \
+         lease, and deletes the user and everything attached to it when the lease expires or \
+         is revoked. The other types issue temporary STS credentials, which expire on their \
+         own.",
     endpoints: &[
         Endpoint::new(
             Verb::Read,
             "config/root",
             config::read_root,
-            "Reads how AWS is called, without the secret key.",
+            "Read the root configuration, without the secret key.",
         ),
         Endpoint {
             fields: config::ROOT_FIELDS,
@@ -61,20 +64,22 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "config/root",
                 config::write_root,
-                "Says how AWS is called, and by whose keys. What isn't given stays.",
+                "Configure the root credentials and AWS endpoints. Omitted fields keep \
+                 their values.",
             )
         },
         Endpoint::new(
             Verb::Write,
             "config/rotate-root",
             rotation::rotate,
-            "Has AWS make a new key for the user of config/root. The old one is deleted once the new one is stored and works.",
+            "Rotate the access key in config/root. The old key is deleted once the new key \
+             is stored and verified.",
         ),
         Endpoint::new(
             Verb::Read,
             "config/lease",
             config::read_lease,
-            "Reads how long the leases on users live.",
+            "Read the lease settings for IAM users.",
         ),
         Endpoint {
             fields: config::LEASE_FIELDS,
@@ -82,16 +87,16 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "config/lease",
                 config::write_lease,
-                "Says how long the leases on users live.",
+                "Configure the lease settings for IAM users.",
             )
         },
         Endpoint::new(
             Verb::List,
             "roles",
             role::list,
-            "Lists the names of all roles.",
+            "List all roles.",
         ),
-        Endpoint::new(Verb::Read, "roles/{name}", role::read, "Reads a role."),
+        Endpoint::new(Verb::Read, "roles/{name}", role::read, "Read a role."),
         Endpoint {
             fields: role::FIELDS,
             exists: Some(role::exists),
@@ -100,14 +105,15 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "roles/{name}",
                 role::write,
-                "Makes a role, or changes what is given.",
+                "Create or update a role. Omitted fields keep their values.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "roles/{name}",
             role::delete,
-            "Deletes a role. Users that were made by it live on until their leases end.",
+            "Delete a role. Its existing IAM users remain until their leases expire or are \
+             revoked.",
         ),
         Endpoint {
             fields: creds::FIELDS,
@@ -115,7 +121,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Read,
                 "creds/{name}",
                 creds::make,
-                "Makes keys with the rights of a role, on a lease.",
+                "Generate leased credentials for a role.",
             )
         },
         Endpoint {
@@ -124,7 +130,8 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "creds/{name}",
                 creds::make,
-                "The same, for what is better not said in an address.",
+                "Generate leased credentials for a role, with the parameters in the body \
+                 instead of the URL.",
             )
         },
         Endpoint {
@@ -133,7 +140,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Read,
                 "sts/{name}",
                 creds::make_sts,
-                "Makes keys as creds/ does.",
+                "Generate leased credentials for a role. Equivalent to creds/.",
             )
         },
         Endpoint {
@@ -142,7 +149,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "sts/{name}",
                 creds::make_sts,
-                "Makes keys as creds/ does.",
+                "Generate leased credentials for a role. Equivalent to creds/.",
             )
         },
     ],

@@ -1,4 +1,4 @@
-//! Roles: what kind of keys they give, and which rights those have.
+//! AWS engine roles: the type of credentials to issue, and their permissions.
 
 use std::collections::BTreeMap;
 
@@ -23,68 +23,70 @@ pub(super) const SESSION_TOKEN: &str = "session_token";
 const KIND: Field = Field::new(
     "credential_type",
     FieldKind::Choice(&[IAM_USER, ASSUMED_ROLE, FEDERATION_TOKEN, SESSION_TOKEN]),
-    "What keys are made: those of a new user (iam_user), or temporary ones by AssumeRole, GetFederationToken or \
-     GetSessionToken.",
+    "Type of credentials to issue: iam_user for a new IAM user, or assumed_role, \
+     federation_token or session_token for temporary credentials from AssumeRole, \
+     GetFederationToken or GetSessionToken.",
 );
 const ROLE_ARNS: Field = Field::new(
     "role_arns",
     FieldKind::Texts,
-    "ARNs of the roles of AWS that may be assumed, for assumed_role.",
+    "ARNs of the IAM roles that may be assumed. Only for assumed_role.",
 );
 const POLICY_ARNS: Field = Field::new(
     "policy_arns",
     FieldKind::Texts,
-    "ARNs of policies: a user has them, temporary keys have no right beyond them.",
+    "ARNs of managed policies. They are attached to an IAM user, or limit the permissions \
+     of temporary credentials.",
 );
 const DOCUMENT: Field = Field::new(
     "policy_document",
     FieldKind::Text,
-    "A policy as JSON text, which counts like those of policy_arns.",
+    "Inline IAM policy as a JSON string. It applies like the policies in policy_arns.",
 );
 const GROUPS: Field = Field::new(
     "iam_groups",
     FieldKind::Texts,
-    "Groups that users are put into, for iam_user.",
+    "IAM groups to add users to. Only for iam_user.",
 );
 const TAGS: Field = Field::new(
     "iam_tags",
     FieldKind::Map,
-    "Tags of the users, for iam_user: an object, or a list of name=value.",
+    "Tags for IAM users, as an object or a list of name=value pairs. Only for iam_user.",
 );
 const BOUNDARY: Field = Field::new(
     "permissions_boundary_arn",
     FieldKind::Text,
-    "ARN of a policy beyond which users have no right, for iam_user.",
+    "ARN of the permissions boundary for IAM users. Only for iam_user.",
 );
 const PATH: Field = Field::new(
     "user_path",
     FieldKind::Text,
-    "Path of the users, for iam_user: it begins and ends with a slash.",
+    "IAM path for users, which must start and end with a slash. Only for iam_user.",
 );
 const DEFAULT_TTL: Field = Field::new(
     "default_sts_ttl",
     FieldKind::Duration,
-    "How long temporary keys live; 0: an hour.",
+    "Default TTL of temporary credentials. If 0, it is one hour.",
 );
 const MAX_TTL: Field = Field::new(
     "max_sts_ttl",
     FieldKind::Duration,
-    "How long they may live at most; 0: as long as the mount says.",
+    "Maximum TTL of temporary credentials. If 0, the mount's maximum TTL applies.",
 );
 const SESSION_TAGS: Field = Field::new(
     "session_tags",
     FieldKind::Map,
-    "Tags of the sessions, for assumed_role: an object, or a list of name=value.",
+    "Session tags, as an object or a list of name=value pairs. Only for assumed_role.",
 );
 const EXTERNAL_ID: Field = Field::new(
     "external_id",
     FieldKind::Text,
-    "The external id by which the role may be assumed, for assumed_role.",
+    "External ID to pass when assuming the role. Only for assumed_role.",
 );
 const MFA_SERIAL: Field = Field::new(
     "mfa_serial_number",
     FieldKind::Text,
-    "The device whose codes callers have to give, for session_token.",
+    "Serial number of the MFA device whose code callers must provide. Only for session_token.",
 );
 
 pub(super) const FIELDS: &[Field] = &[
@@ -103,7 +105,7 @@ pub(super) const FIELDS: &[Field] = &[
     MFA_SERIAL,
 ];
 
-/// A role.
+/// A stored role.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Role {
     #[prost(string, tag = "1")]
@@ -184,7 +186,7 @@ impl Role {
             (&MAX_TTL, &mut self.max_ttl_s),
         ] {
             if request.is_negative(field) {
-                return Err(Refusal::argument(field.name, "not below zero"));
+                return Err(Refusal::argument(field.name, "must not be negative"));
             }
             if let Some(ttl) = request.duration(field)? {
                 *seconds = ttl.as_seconds();
@@ -196,14 +198,14 @@ impl Role {
         Ok(())
     }
 
-    /// Refuses what doesn't go together.
+    /// Rejects invalid combinations of fields.
     fn check(&self) -> Result<(), Refusal> {
         if self.kind.is_empty() {
-            return Err(Refusal::argument(KIND.name, "it is needed"));
+            return Err(Refusal::argument(KIND.name, "this field is required"));
         }
         let has_policy = !self.policy_arns.is_empty() || !self.document.is_empty();
         let (is_user, is_role) = (self.kind == IAM_USER, self.kind == ASSUMED_ROLE);
-        let only_for = |kind: &str| format!("it is for the credential_type {kind} alone");
+        let only_for = |kind: &str| format!("is valid only for credential_type {kind}");
         let wrong = [
             (
                 &ROLE_ARNS,
@@ -240,27 +242,29 @@ impl Role {
             (
                 &POLICY_ARNS,
                 self.kind == SESSION_TOKEN && has_policy,
-                "temporary keys of this credential_type have all rights of config/root".to_owned(),
+                "policies cannot restrict session_token credentials, which have all \
+                 permissions of config/root".to_owned(),
             ),
             (
                 &POLICY_ARNS,
                 self.kind == FEDERATION_TOKEN && !has_policy,
-                "without a policy these keys would have all rights of config/root".to_owned(),
+                "federation_token requires a policy; otherwise the credentials would have \
+                 all permissions of config/root".to_owned(),
             ),
             (
                 &ROLE_ARNS,
                 is_role && self.role_arns.is_empty(),
-                "it is needed".to_owned(),
+                "is required for credential_type assumed_role".to_owned(),
             ),
             (
                 &PATH,
                 !self.path.is_empty() && !is_path(&self.path),
-                "it begins and ends with a slash".to_owned(),
+                "must be an IAM path that starts and ends with a slash".to_owned(),
             ),
             (
                 &DEFAULT_TTL,
                 self.max_ttl_s > 0 && self.default_ttl_s > self.max_ttl_s,
-                "longer than max_sts_ttl".to_owned(),
+                "must not exceed max_sts_ttl".to_owned(),
             ),
         ];
         match wrong.into_iter().find(|(_, is_wrong, _)| *is_wrong) {
@@ -288,24 +292,25 @@ impl Role {
     }
 }
 
-/// As IAM has it.
+/// Returns whether `path` is a valid IAM path.
 fn is_path(path: &str) -> bool {
     let is_whole = path == "/" || path.len() > 2 && path.starts_with('/') && path.ends_with('/');
     is_whole && path.len() <= 512 && path.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// A policy without the spaces between its parts, which count towards AWS's bounds.
+/// Validates a policy document and removes whitespace outside strings, which counts against AWS's
+/// size limits.
 fn compact(document: &str) -> Result<String, Refusal> {
     let wrong = |problem: &str| Refusal::argument(DOCUMENT.name, problem);
     if document.trim().is_empty() {
         return Ok(String::new());
     }
     if document.len() > AWS_POLICY_BYTES_MAX {
-        return Err(wrong("it is too long"));
+        return Err(wrong("is too long"));
     }
-    let parsed: Value = serde_json::from_str(document).map_err(|_| wrong("it isn't JSON text"))?;
+    let parsed: Value = serde_json::from_str(document).map_err(|_| wrong("must be valid JSON"))?;
     if !parsed.is_object() {
-        return Err(wrong("it isn't a JSON object"));
+        return Err(wrong("must be a JSON object"));
     }
     let (mut is_text, mut is_escaped) = (false, false);
     let kept = document.chars().filter(|c| {

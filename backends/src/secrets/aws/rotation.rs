@@ -1,6 +1,7 @@
-//! A new key for the user of `config/root`. AWS draws its secret, so it takes two keys: the old one is good until the new
-//! one is stored and known to work, and is deleted only then. Before AWS makes a key, a note says which ones there
-//! were: one that nobody has the secret of, because the node died then, is found by it and deleted.
+//! Rotates the access key in `config/root`. AWS generates the new secret, so two keys coexist: the
+//! old key is deleted only after the new one is stored and verified. An intent record is committed
+//! before the key is created. If the node crashes before it stores the secret, that record
+//! identifies the orphaned key for deletion.
 
 use serde_json::json;
 use tenure_core::{
@@ -22,38 +23,38 @@ use crate::{
     request::Request,
 };
 
-/// Characters that tell two rotations apart.
+/// The length of a rotation's random ID.
 const ID_CHARS: usize = 16;
 
-/// A rotation that has begun.
+/// The intent record of a rotation in progress.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Rotation {
-    /// Tells it from others.
+    /// A random ID that distinguishes rotations.
     #[prost(string, tag = "1")]
     id: String,
-    /// The user whose key it is.
+    /// The IAM user that owns the key.
     #[prost(string, tag = "2")]
     user: String,
-    /// The key that is to be replaced.
+    /// The ID of the key being replaced.
     #[prost(string, tag = "3")]
     known: String,
     #[prost(uint64, tag = "4")]
     began_ms: u64,
-    /// Keys that rotations before this one have lost.
+    /// The IDs of keys orphaned by earlier rotations.
     #[prost(string, repeated, tag = "5")]
     lost: Vec<String>,
 }
 
-/// An access key of a user.
+/// An IAM access key.
 struct Key {
     id: String,
-    /// When AWS made it.
+    /// When AWS created the key.
     created: Option<UnixMillis>,
 }
 
 impl Rotation {
-    /// Whether a key was made by this rotation or one before it, which broke off: nobody has its secret. One that was made at
-    /// another time is somebody's.
+    /// Returns whether this or an earlier interrupted rotation created the key, so that its secret
+    /// is unknown. A key created at any other time belongs to someone else.
     fn has_lost(&self, user: &str, key: &Key) -> bool {
         let began = UnixMillis::new(self.began_ms.saturating_sub(AWS_CLOCK_SKEW_MS_MAX));
         let last = UnixMillis::new(self.began_ms.saturating_add(AWS_ROTATION_MS_MAX));
@@ -67,7 +68,7 @@ impl Record for Rotation {
     const KIND: u8 = 3;
 }
 
-/// A key that was replaced, and is to be deleted.
+/// A replaced key that is waiting to be deleted.
 #[derive(Clone, PartialEq, prost::Message)]
 #[prost(skip_debug)]
 struct Replaced {
@@ -90,7 +91,7 @@ fn call(account: &AwsAccount, action: AwsAction) -> AwsCall {
     }
 }
 
-/// The user whose keys these are, and all its keys.
+/// Returns the IAM user that owns the account's credentials, and all of the user's keys.
 fn keys_of_caller(
     request: &Request<'_>,
     account: &AwsAccount,
@@ -105,7 +106,7 @@ fn keys_of_caller(
     Ok((user, keys.collect()))
 }
 
-/// Deletes a key; one that isn't there is as good as deleted.
+/// Deletes an access key. Succeeds if the key does not exist.
 fn delete_key(
     request: &Request<'_>,
     account: &AwsAccount,
@@ -116,7 +117,7 @@ fn delete_key(
     let question = Question::Aws(Box::new(call(account, delete.with("AccessKeyId", id))));
     match request.ask(question)? {
         Answer::Aws(AwsAnswer::Done(_)) => Ok(()),
-        // A key that deletes itself isn't known any more when it is asked a second time.
+        // When a key deletes itself, a retry fails because the key is no longer valid.
         Answer::Aws(AwsAnswer::Refused { code, .. })
             if ["NoSuchEntity", "InvalidClientTokenId"].contains(&code.as_str()) =>
         {
@@ -130,7 +131,8 @@ fn delete_key(
     }
 }
 
-/// Deletes a key that was replaced, by itself: whatever `config/root` says now, it may.
+/// Deletes a replaced key using its own credentials, which works regardless of the current
+/// `config/root`.
 fn delete_replaced(request: &Request<'_>, root: &Root, replaced: &Replaced) -> Result<(), Refusal> {
     let account = AwsAccount {
         keys: Some(AwsKeys {
@@ -147,7 +149,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let root = Root::of(request)?;
     if root.access_key.is_empty() {
         return Err(Refusal::invalid(
-            "config/root has no access key that could be rotated",
+            "config/root has no access key to rotate",
         ));
     }
     let account = root.account();
@@ -157,7 +159,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let (user, keys) = keys_of_caller(request, &account)?;
     if user.is_empty() || !keys.iter().any(|key| key.id == root.access_key) {
         return Err(Refusal::invalid(
-            "the access key of config/root is that of no user",
+            "the access key in config/root does not belong to an IAM user",
         ));
     }
     let begun = request.get::<Rotation>("")?;
@@ -168,10 +170,12 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     });
     if !others.is_empty() {
         return Err(Refusal::invalid(
-            "the user has another access key, and AWS allows no third one: delete it first",
+            "the IAM user has a second access key, and AWS allows only two; delete the \
+             other key first",
         ));
     }
-    // From the note on, whoever was about to store another new key can't any more: what is found to be lost stays so.
+    // Committing the intent record stops any concurrent rotation from storing its key, so an
+    // orphaned key stays orphaned.
     let mut new = Rotation {
         user: user.clone(),
         known: root.access_key.clone(),
@@ -181,11 +185,12 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     push_base62(request.random, ID_CHARS, &mut new.id);
     let noted = request.note("", &new)?;
-    // Later than half of its time whoever tidies up might be about to take its key for a lost one.
+    // After half of the time limit, the periodic task could be about to treat the new key as
+    // orphaned.
     let last_ms = noted.began_ms.saturating_add(AWS_ROTATION_MS_MAX / 2);
     if begun.is_none_or(|begun| begun != noted) || request.context.now.get() > last_ms {
         return Err(Refusal::invalid(
-            "it took too long, or another rotation of this key has begun meanwhile: try again",
+            "the rotation timed out, or another rotation of this key has started; try again",
         ));
     }
     for key in lost {
@@ -197,7 +202,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     ))?;
     let made = (made.get("AccessKeyId"), made.get("SecretAccessKey"));
     let (Some(id), Some(secret)) = made else {
-        return Err(unreachable("the answer holds no keys"));
+        return Err(unreachable("the response contains no access key"));
     };
     let new_root = root.with_key(id, secret);
     request.ask_aws(AwsCall {
@@ -212,12 +217,12 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     request.put("", &replaced)?;
     request.delete::<Rotation>("");
-    // The old key goes at once. While AWS is away it is tried again each minute.
+    // Delete the old key right away. If AWS is unreachable, the periodic task retries every minute.
     request.follow_up(FollowUp::Periodic(request.mount.id));
     Ok(Reply::json(json!({ "access_key": id }).to_string()))
 }
 
-/// Deletes keys that were replaced, and those that a rotation has lost.
+/// Deletes replaced keys, and keys orphaned by an interrupted rotation.
 pub(super) fn tidy(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let root = Root::of(request)?;
     if let Some(replaced) = request.get::<Replaced>("")? {

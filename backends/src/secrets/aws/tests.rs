@@ -1,5 +1,5 @@
-//! What roles say, and what is made of it; and that no key of `config/root` can be lost. What AWS does is tested on a moto
-//! that judges signatures and policies (`tests/e2e/aws`).
+//! Tests of AWS engine roles, planned actions and root key rotation. `tests/e2e/aws` tests against
+//! moto, which verifies signatures and policies.
 
 use std::{cell::RefCell, rc::Rc};
 
@@ -32,17 +32,17 @@ fn refused(code: &str) -> AwsAnswer {
     }
 }
 
-/// When clusters of tests begin.
+/// The start time of a test cluster.
 const NOW: &str = "2023-11-14T22:13:20Z";
 
-/// The keys of one user of IAM, which any of them may list, make and delete.
+/// A mock IAM user. Any of its keys can list, create and delete keys.
 #[derive(Clone, Default)]
 struct User {
     keys: Rc<RefCell<Vec<String>>>,
     made: Rc<RefCell<u32>>,
-    /// The node dies before it hears of a new key.
+    /// Simulates a node crash after the key is created but before the response arrives.
     dies: Rc<RefCell<bool>>,
-    /// AWS makes no key.
+    /// Makes AWS reject key creation.
     refuses: Rc<RefCell<bool>>,
 }
 
@@ -58,7 +58,7 @@ impl User {
         };
         match action.name {
             "ListAccessKeys" => {
-                // Those that weren't made here are old.
+                // Keys that the mock did not create have an old creation date.
                 let date = |key: &String| match key.starts_with('K') && key != "K0" {
                     true => NOW,
                     false => "2001-01-01T00:00:00Z",
@@ -197,7 +197,7 @@ fn a_role_holds_what_goes_together() {
     assert_eq!(world.list("aws/roles").unwrap(), ["r"]);
 }
 
-/// Planned is what makes the user: its key comes last, and is put into the answer.
+/// Checks the planned actions: the access key is created last and goes into the response.
 #[test]
 fn a_user_is_made_on_a_lease() {
     let (mut world, _) = world();
@@ -239,10 +239,10 @@ fn a_user_is_made_on_a_lease() {
     );
     assert_eq!(lease.ttl.map(Ttl::as_seconds), Some(3_600));
     let Some(FollowUp::Issue(issue)) = follow_up.take() else {
-        panic!("nothing is made");
+        panic!("expected a credential follow-up");
     };
     let Making::Aws(making) = issue.making else {
-        panic!("not by AWS");
+        panic!("expected AWS actions");
     };
     let actions: Vec<_> = making.actions.iter().map(|action| action.name).collect();
     let wanted = [
@@ -267,7 +267,8 @@ fn a_user_is_made_on_a_lease() {
         json!({"access_key": "A", "secret_key": "S", "security_token": null})
     );
 
-    // The root key can be replaced meanwhile, though the old one is gone at AWS, but not by one of another account.
+    // The root key can be replaced even if the old one no longer works, but not with a key from
+    // another account.
     for (account, wanted) in [("2", "INVALID_ARGUMENT"), ("1", "OK")] {
         world.aws = Box::new(move |call| match &call.account.keys {
             Some(keys) if keys.id == "K9" => values(&[("Account", account)]),
@@ -277,7 +278,8 @@ fn a_user_is_made_on_a_lease() {
         assert_eq!(reason(world.write("aws/config/root", other)), wanted);
     }
 
-    // It is ended without its role. That AWS doesn't know it means little at first.
+    // Revocation does not need the role. "Not found" counts as deleted only after the propagation
+    // delay.
     world.delete("aws/roles/app").unwrap();
     let record = world.rows::<Credentials>()[0].value.clone();
     for (later, missing_is_gone) in [(0, false), (400, true)] {
@@ -290,7 +292,7 @@ fn a_user_is_made_on_a_lease() {
             })
         });
         let Ok(EndedCredential::Aws(user)) = ended else {
-            panic!("it can't be ended");
+            panic!("expected an AWS revocation");
         };
         assert_eq!((&user.name, user.missing_is_gone), (name, missing_is_gone));
         assert_eq!(user.made_in, "1");
@@ -340,7 +342,7 @@ fn temporary_keys_are_asked_for_once() {
     let (name, parameters) = &asked[0];
     assert_eq!((asked.len(), *name), (1, "AssumeRole"));
     assert!(parameters.contains(&("DurationSeconds".to_owned(), "7200".to_owned())));
-    // Nobody has to end them.
+    // Temporary credentials need no revocation, so there is no credential record.
     assert_eq!(
         (
             world.rows::<Leases>().len(),
@@ -358,7 +360,7 @@ fn rotate(world: &mut TestCluster) -> Result<Value, Refusal> {
 fn a_root_key_is_replaced_by_one_that_works() {
     let (mut world, user) = world();
     assert_eq!(rotate(&mut world).unwrap(), json!({"access_key": "K1"}));
-    // The old one goes a little later, or with the next rotation.
+    // The old key is deleted by the periodic task or by the next rotation.
     assert_eq!(*user.keys.borrow(), ["K0", "K1"]);
     world.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K1"]);
@@ -366,7 +368,7 @@ fn a_root_key_is_replaced_by_one_that_works() {
     rotate(&mut world).unwrap();
     world.run_periodic("aws");
     assert_eq!(*user.keys.borrow(), ["K3"]);
-    // A key that somebody else has made is nobody's to delete.
+    // A key that someone else created is never deleted.
     user.keys.borrow_mut().push("other".to_owned());
     assert_eq!(reason(rotate(&mut world)), "INVALID_ARGUMENT");
     world.pass(1_000);
@@ -374,18 +376,18 @@ fn a_root_key_is_replaced_by_one_that_works() {
     assert_eq!(*user.keys.borrow(), ["K3", "other"]);
 }
 
-/// Planted bug: the note is left out. Caught: the next rotation took the lost key for somebody's.
+/// Without the intent record, the next rotation would mistake the orphaned key for someone else's.
 #[test]
 fn a_node_that_dies_while_it_rotates_loses_no_key() {
     for tidied in [false, true] {
         let (mut world, user) = world();
         user.dies.replace(true);
         assert_eq!(reason(rotate(&mut world)), "SYSTEM_UNREACHABLE");
-        // Nobody knows the secret of the new one; the old one is still good.
+        // The new key's secret is lost, and the old key still works.
         assert_eq!(*user.keys.borrow(), ["K0", "K1"]);
         assert_eq!(world.read("aws/config/root").unwrap()["access_key"], "K0");
         world.run_periodic("aws");
-        assert_eq!(*user.keys.borrow(), ["K0", "K1"], "it may be on its way");
+        assert_eq!(*user.keys.borrow(), ["K0", "K1"], "the rotation may still be in progress");
         if tidied {
             world.pass(301);
             world.run_periodic("aws");
@@ -397,7 +399,7 @@ fn a_node_that_dies_while_it_rotates_loses_no_key() {
     }
 }
 
-/// Planted bug: every key counts as lost that wasn't there when a rotation failed. Caught: somebody's was deleted.
+/// After a failed rotation, a key that someone else created must not be treated as orphaned.
 #[test]
 fn a_rotation_that_failed_takes_nobody_s_key() {
     let (mut world, user) = world();

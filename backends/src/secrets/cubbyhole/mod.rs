@@ -1,8 +1,9 @@
-//! cubbyhole: a token's own secrets, a row for each and one that counts them. Nobody else's call
-//! leads to them, root's neither, and they end with the token.
+//! The cubbyhole: secrets that are private to one token. No other token can access them, not even
+//! root, and they are deleted with the token. Each secret has its own row, and a summary row counts
+//! them.
 //!
-//! Versions before kept all of them in the one row. Such secrets are read there, and get rows of their
-//! own with the next write.
+//! Older versions stored all secrets in the summary row. Such secrets are read from there, and are
+//! moved to their own rows by the next write.
 
 #[cfg(test)]
 mod tests;
@@ -29,23 +30,24 @@ use crate::{
     request::{Request, Scope},
 };
 
-/// The cubbyhole.
+/// The backend.
 pub static BACKEND: Backend = Backend {
     name: "cubbyhole",
     kind: Kind::Secrets,
     version: None,
     built_in: true,
-    help: "Keeps secrets of a token, which no other token can reach, root's neither. They end with the \
-           token. It is always mounted.",
+    help: "Stores secrets that are private to a token. No other token can access them, not \
+         even a root token, and they are deleted when the token expires or is revoked. This \
+         backend is always mounted.",
     endpoints: &[
         Endpoint::new(
             Verb::Read,
             "{path...}",
             read,
-            "Reads a secret of the caller's token.",
+            "Read a secret from the token's cubbyhole.",
         ),
         Endpoint {
-            fields: &[Field::others("The fields of the secret, at least one.")
+            fields: &[Field::others("Fields of the secret. At least one is required.")
                 .required()
                 .secret()],
             exists: Some(exists),
@@ -53,15 +55,15 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "{path...}",
                 write,
-                "Writes a secret in the place of what is there.",
+                "Create or replace a secret.",
             )
         },
-        Endpoint::new(Verb::Delete, "{path...}", delete, "Deletes a secret."),
+        Endpoint::new(Verb::Delete, "{path...}", delete, "Delete a secret."),
         Endpoint::new(
             Verb::List,
             "{path...}",
             list,
-            "Lists the names in a folder; folders end in \"/\".",
+            "List the names under a prefix. Prefixes end in \"/\".",
         ),
     ],
     no_such_path: UNSUPPORTED,
@@ -69,21 +71,21 @@ pub static BACKEND: Backend = Backend {
     periodic: None,
 };
 
-/// Nothing is stored of the token.
+/// Batch tokens have no stored state.
 const BATCH_TOKEN: Refusal = Refusal::new(
     ErrorKind::FailedPrecondition,
     "BATCH_TOKEN",
-    "a batch token has no cubbyhole",
+    "batch tokens do not have a cubbyhole",
 );
 
-/// The token ends with this call, and its cubbyhole with it.
+/// The token and its cubbyhole are deleted by this request.
 const LAST_USE: Refusal = Refusal::new(
     ErrorKind::FailedPrecondition,
     "LAST_USE",
-    "a token at its last use can't write to its cubbyhole",
+    "a token cannot write to its cubbyhole on its last use",
 );
 
-/// It holds as much as it may.
+/// Returns the error for a cubbyhole that would exceed its limits.
 fn full() -> Refusal {
     Refusal::new(ErrorKind::FailedPrecondition, "CUBBYHOLE_FULL", "").saying(format!(
         "a cubbyhole holds at most {CUBBYHOLE_SECRETS_MAX} secrets and {CUBBYHOLE_BYTES_MAX} bytes"
@@ -118,7 +120,7 @@ fn path(scope: &Scope<'_>) -> String {
     scope.segments("path").join("/")
 }
 
-/// Whose cubbyhole it is.
+/// Returns the caller who owns the cubbyhole.
 fn caller<'a>(scope: &Scope<'a>) -> Result<&'a Caller, Refusal> {
     let caller = scope.caller.ok_or(TokenError::InvalidToken)?;
     match caller.entry().is_batch() {
@@ -131,8 +133,9 @@ fn entry<'a>(scope: &Scope<'a>) -> Result<&'a Entry, Refusal> {
     caller(scope).map(Caller::entry)
 }
 
-/// What the caller's own token keeps, counted. A record that is older than the token was another
-/// token's, which had the same chosen id; one that is as old came with it, as a wrapped answer does.
+/// Returns the summary row of the caller's cubbyhole. A row older than the token belonged to an
+/// earlier token with the same custom ID. A row from the same revision was created with the token,
+/// as for a wrapped response.
 fn load(scope: &Scope<'_>) -> Result<Option<Row<Cubbyholes>>, Refusal> {
     let entry = entry(scope)?;
     let row = scope.context.view.get::<Cubbyholes>(entry.hash())?;
@@ -148,7 +151,7 @@ fn key(scope: &Scope<'_>, path: &str) -> Result<CubbyholeSecretKey, Refusal> {
     ))
 }
 
-/// A secret that has a row.
+/// Returns a secret's own row, if it has one.
 fn row(scope: &Scope<'_>, path: &str) -> Result<Option<Row<CubbyholeSecrets>>, Refusal> {
     let created = entry(scope)?.created_revision();
     let row = (scope.context.view).get::<CubbyholeSecrets>(&key(scope, path)?)?;
@@ -162,10 +165,10 @@ fn find(scope: &Scope<'_>, path: &str) -> Result<Option<Secret<Vec<u8>>>, Refusa
     Ok(load(scope)?.and_then(|mut row| row.value.secrets.remove(path)))
 }
 
-/// Writes a secret, or with `None` deletes it: the row of the secret, and the one that counts.
+/// Writes a secret, or deletes it if `data` is `None`, and updates the summary row.
 fn change(request: &mut Request<'_>, data: Option<Secret<Vec<u8>>>) -> Result<Reply, Refusal> {
     let (caller, path) = (caller(request)?, path(request));
-    // Its record goes with this very call: nothing would clear away what is written behind it.
+    // This request deletes the token, so nothing would clean up the write.
     if caller.is_spent() {
         return Err(LAST_USE);
     }
@@ -206,7 +209,7 @@ fn change(request: &mut Request<'_>, data: Option<Secret<Vec<u8>>>) -> Result<Re
     Ok(Reply::default())
 }
 
-/// Writes the row of a secret, and counts it.
+/// Writes a secret's row and adds it to the counts.
 fn put(
     request: &mut Request<'_>,
     count: &mut CubbyholeRecord,
@@ -225,7 +228,7 @@ fn size(record: &CubbyholeSecretRecord) -> usize {
     record.path.len() + record.data.expose().len()
 }
 
-/// The paths of all secrets, in order.
+/// Returns the paths of all secrets, sorted.
 fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, Refusal> {
     let (view, entry) = (scope.context.view, entry(scope)?);
     let mut paths = BTreeSet::new();
@@ -234,7 +237,7 @@ fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, Refusal> {
     }
     let (mut start, end) = range_of::<CubbyholeSecrets>(entry.hash().as_bytes());
     loop {
-        // A page may be shorter than asked for where secrets are large: only an empty one is the end.
+        // A page of large secrets may be short, so only an empty page marks the end.
         let rows = view.scan::<CubbyholeSecrets>((start, end.clone()), CUBBYHOLE_SECRETS_MAX)?;
         let Some(last) = rows.last() else {
             return Ok(paths);
@@ -245,7 +248,7 @@ fn all_paths(scope: &Scope<'_>) -> Result<BTreeSet<String>, Refusal> {
     }
 }
 
-/// The names in a folder, in order; the token of a page is the last name of the page before.
+/// Lists the names under a prefix, sorted. The page token is the last name of the previous page.
 fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = |name: &[u8]| String::from_utf8(name.to_vec()).ok();
     let after = request.page.start(name)?.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The cubbyhole, row by row.
+//! Tests of the cubbyhole and its stored rows.
 
 use std::num::NonZeroU32;
 
@@ -22,13 +22,13 @@ fn read(world: &mut TestCluster, token: &TokenId, path: &str) -> Result<Value, R
     world.ask_as(token, path, TestRequest::Read(b"")).map(shown)
 }
 
-/// How many rows there are of secrets, and of what counts them.
+/// Returns the number of secret rows and summary rows.
 fn kept(world: &TestCluster) -> (usize, usize) {
     let secrets = world.rows::<CubbyholeSecrets>().len();
     (secrets, world.rows::<Cubbyholes>().len())
 }
 
-/// Clears away what ended tokens have left, in steps of one secret.
+/// Cleans up the cubbyholes of removed tokens, one secret per step.
 fn clean_up(world: &mut TestCluster) {
     while let Some(left) = world.rows::<CleanupQueue>().pop() {
         let CleanupTask::Cubbyhole(token) = left.key else {
@@ -79,7 +79,7 @@ fn it_is_the_tokens_own() {
         (page.keys, page.next_page),
         (vec!["c".to_owned()], String::new())
     );
-    // A write replaces.
+    // A write replaces the whole secret.
     write(&mut world, &one, "cubbyhole/c", r#"{"z":1}"#).unwrap();
     assert_eq!(
         read(&mut world, &one, "cubbyhole/c").unwrap(),
@@ -113,7 +113,7 @@ fn it_dies_with_the_token() {
     assert_eq!(kept(&world), (1, 1));
     revoke(&mut world, &other);
     clean_up(&mut world);
-    // Of a token that has children the clean-up behind the tombstone clears it away.
+    // If the token has children, the tombstone's cleanup removes the cubbyhole.
     let token = world.child();
     let parent = token.clone();
     world
@@ -142,7 +142,7 @@ fn it_dies_with_the_token() {
     assert_eq!(kept(&world), (0, 0));
 }
 
-/// What a write costs the log is in proportion to it, however much there is beside.
+/// The size of a write's transaction does not depend on the cubbyhole's other secrets.
 #[test]
 fn a_small_write_is_small() {
     let mut world = TestCluster::new(6);
@@ -167,8 +167,8 @@ fn a_small_write_is_small() {
     }
 }
 
-/// A cubbyhole that an older version wrote, all of it in one record: it is read as it is, and the
-/// next change gives each secret a row.
+/// A cubbyhole in the old single-record format is readable, and the next write gives each secret a
+/// row.
 #[test]
 fn one_of_an_older_version_is_taken_over() {
     let mut world = TestCluster::new(7);
@@ -213,13 +213,13 @@ fn one_of_an_older_version_is_taken_over() {
     assert_eq!(kept(&world), (0, 0));
 }
 
-/// Planted bug: the age of the record isn't looked at. Caught.
+/// Rows that are older than the token must be ignored.
 #[test]
 fn a_token_made_anew_does_not_see_the_old_ones() {
     let mut world = TestCluster::new(3);
     let token = world.child();
     write(&mut world, &token, "cubbyhole/a", r#"{"k":"v"}"#).unwrap();
-    // A token whose chosen id was another token's, which left rows behind: they are older.
+    // Simulate rows left behind by an earlier token with the same custom ID.
     let mut txn = Txn::default();
     for row in world.rows::<Cubbyholes>() {
         let row = Row {
