@@ -1,6 +1,7 @@
-//! The change of a password that stays: that of a connection, or of a static role. The next one is on disk before the
-//! database hears of it, and the old one is kept until it is known which of them is in force. So whatever breaks off,
-//! the right one isn't lost, and whoever goes on sets the same one.
+//! The state of a password rotation, for a connection or a static role. The new password is
+//! committed before it is sent to the database, and the old one is stored until it is known which
+//! is in effect. An interruption therefore never loses the valid password, and a resumed rotation
+//! sets the same new password.
 
 use tenure_core::{
     refusal::Refusal,
@@ -15,39 +16,41 @@ use crate::{
     postgres::Statements,
 };
 
-/// Sets a password.
+/// The default rotation statement.
 const ROTATE: &str = r#"ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'"#;
 
-/// A change that isn't over.
+/// An unfinished password rotation.
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct PasswordChange {
-    /// The next password.
+    /// The new password.
     #[prost(string, tag = "1")]
     pub next: String,
-    /// Until then an attempt may take effect, and nobody makes another one; 0: none is under way.
+    /// Until this time the current attempt may still take effect, so no other may start. 0 if no
+    /// attempt is in progress.
     #[prost(uint64, tag = "2")]
     unsettled_until_ms: u64,
-    /// An attempt before this one may have taken effect.
+    /// Whether an earlier attempt may have taken effect.
     #[prost(bool, tag = "3")]
     is_repeated: bool,
-    /// Attempts in a row that failed.
+    /// The number of consecutive failed attempts.
     #[prost(uint32, tag = "4")]
     failures: u32,
-    /// When the next one is made without a caller.
+    /// When to retry automatically.
     #[prost(uint64, tag = "5")]
     retry_ms: u64,
-    /// The database has said that the next one is set. Then it isn't given up because the old one is still taken: a pooler
-    /// may judge by a list of its own, and a replica may lag.
+    /// Whether the database confirmed that it set the new password. If so, the new password is kept
+    /// even if the old one still works: a pooler may have its own user list, and a replica may lag.
     #[prost(bool, tag = "6")]
     is_set: bool,
 }
 
 impl PasswordChange {
-    /// Begins an attempt: the next password is drawn, unless an attempt before this one has its own.
+    /// Starts an attempt and returns the new password. It is generated unless an earlier attempt
+    /// already has one.
     ///
     /// # Errors
-    /// An attempt is under way.
+    /// Fails if an attempt is in progress.
     pub fn begin(
         change: &mut Option<Self>,
         now: UnixMillis,
@@ -76,29 +79,30 @@ impl PasswordChange {
         Ok(next)
     }
 
-    /// Whether an attempt may still take effect.
+    /// Returns whether an attempt may still take effect.
     pub fn is_unsettled(&self, now: UnixMillis) -> bool {
         now.get() < self.unsettled_until_ms
     }
 
-    /// Whether what came of the attempt that began then may still be noted: it is the last one, and no other one may have
-    /// begun since, nor may the connection have been changed.
+    /// Returns whether the outcome of the attempt that started at `started_at` may still be
+    /// recorded. That holds only for the latest attempt while it is unsettled; afterwards, another
+    /// attempt may have started or the connection may have changed.
     pub fn is_of(&self, began: UnixMillis, now: UnixMillis) -> bool {
         let until = began.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
         self.is_unsettled(now) && self.unsettled_until_ms == until.get()
     }
 
-    /// Whether it is time to go on with it without a caller.
+    /// Returns whether an automatic retry is due.
     pub fn is_due(&self, now: UnixMillis) -> bool {
         !self.is_unsettled(now) && self.retry_ms <= now.get()
     }
 
-    /// Whether nobody has tried it before this attempt.
+    /// Returns whether this is the first attempt.
     pub fn is_first(&self) -> bool {
         !self.is_repeated
     }
 
-    /// Takes note of what came of an attempt.
+    /// Records the outcome of an attempt.
     pub fn settle(
         change: &mut Option<Self>,
         password: &mut String,
@@ -135,19 +139,19 @@ fn wait_ms(failures: u32) -> u64 {
         .min(ROTATION_RETRY_MS_MAX)
 }
 
-/// The password is being changed.
+/// Returns the error for a rotation in progress.
 pub(super) fn pending() -> Refusal {
     Refusal::new(
         ErrorKind::FailedPrecondition,
         "ROTATION_PENDING",
-        "the password is being changed: try again a little later",
+        "a password rotation is in progress; try again shortly",
     )
 }
 
-/// What sets the password of a user.
+/// Returns the statements that set a user's password.
 ///
 /// # Errors
-/// Its name can't stand in statements.
+/// Fails if the user name is not safe to substitute into SQL.
 pub(super) fn set_password(
     (texts, name): (&[String], &str),
     password: Secret<String>,
@@ -181,13 +185,13 @@ mod tests {
         )
     }
 
-    /// Planted bug: an attempt draws a password of its own though one before it has told the database another. Caught:
-    /// "b" was to be set.
+    /// A resumed rotation must not generate a new password, because the database may already have
+    /// the earlier one.
     #[test]
     fn whoever_goes_on_sets_the_same_password() {
         let (mut change, mut password) = (None, "old".to_owned());
         assert_eq!(begin(&mut change, NOW, "a"), "a");
-        // Nobody knows what came of it, and it may still come.
+        // The outcome is unknown, and the attempt may still take effect.
         let settle = |change: &mut _, password: &mut _, outcome| {
             PasswordChange::settle(change, password, outcome, NOW);
         };
@@ -195,7 +199,7 @@ mod tests {
         assert_eq!(begin(&mut change, NOW, "b"), "ROTATION_PENDING");
         let later = NOW.saturating_add_ms(CREDENTIAL_ISSUE_MS_MAX);
         assert_eq!(begin(&mut change, later, "b"), "a");
-        // The second attempt does nothing, but the first one may have.
+        // The second attempt changes nothing, but the first may have.
         settle(&mut change, &mut password, RotationOutcome::Untouched);
         let known = change.as_ref().unwrap();
         assert!(known.next == "a" && password == "old" && !known.is_due(NOW));
@@ -205,7 +209,7 @@ mod tests {
         assert!(change.is_none() && password == "a");
     }
 
-    /// A pooler may go on taking the old password alone.
+    /// A pooler may keep accepting only the old password.
     #[test]
     fn what_the_database_has_set_is_kept_until_it_is_proven() {
         let (mut change, mut password) = (None, "old".to_owned());

@@ -1,4 +1,4 @@
-//! Connections to databases: where each is, as whom to log in there, and which roles may use it.
+//! Database connections: the address, the admin credentials, and the roles that may use them.
 
 use std::borrow::Cow;
 
@@ -31,28 +31,29 @@ use crate::{
 };
 
 const POSTGRESQL: &str = "postgresql-database-plugin";
-const NO_POLICY: &str = "there is none of this name at sys/policies/password";
-/// What it is where names of users are sent.
+const NO_POLICY: &str = "no such policy exists under sys/policies/password";
+/// The values of `password_authentication`.
 const PLAIN: &str = "password";
 const SCRAM: &str = "scram-sha-256";
 
 const PLUGIN: Field = Field::new(
     "plugin_name",
     FieldKind::Choice(&[POSTGRESQL]),
-    "The kind of database. Required for a new connection.",
+    "Database type. Required for a new connection.",
 );
 const URL: Field = Field::new(
     "connection_url",
     FieldKind::Text,
-    "Where the database is: postgresql://{{username}}:{{password}}@host:5432/name. TLS is asked for and checked, \
-     unless it says sslmode=disable.",
+    "Connection URL, such as postgresql://{{username}}:{{password}}@host:5432/name. TLS is \
+     required and verified unless the URL sets sslmode=disable.",
 )
 .secret();
 const SAME: Field = Field::new(
     "same_database",
     FieldKind::Bool,
-    "Whether a changed connection_url leads to the same database as before. Without this no other host, port or name is \
-     taken while users are there that the connection has made: nobody would end them.",
+    "Confirms that a changed connection_url points to the same database. Without it, the \
+     host, port and database name cannot change while issued users exist, because they could \
+     no longer be revoked.",
 );
 const USERNAME: Field = Field::new(
     "username",
@@ -60,48 +61,50 @@ const USERNAME: Field = Field::new(
     "The admin user to log in as. While leases exist, a new admin must be able to revoke their users.",
 );
 const PASSWORD: Field =
-    Field::new("password", FieldKind::Text, "The password to log in with.").secret();
+    Field::new("password", FieldKind::Text, "Password of the admin user.").secret();
 const ALLOWED_ROLES: Field = Field::new(
     "allowed_roles",
     FieldKind::Texts,
-    "Roles that may use the connection; * stands for any characters at an end. None: no role may.",
+    "Roles that may use the connection. * is a wildcard. If empty, no role may use it.",
 );
 const VERIFY: Field = Field::new(
     "verify_connection",
     FieldKind::Bool,
-    "Whether to log in before anything is written. It is done unless this says no.",
+    "Whether to verify the connection by logging in before it is saved. Defaults to true.",
 );
 const ROTATION: Field = Field::new(
     "root_rotation_statements",
     FieldKind::Statements,
-    "Statements by which rotate-root sets the password of username, with places: {{name}} and {{password}}; none: \
-     ALTER ROLE.",
+    "Statements that rotate-root runs to set the admin's password, with the placeholders \
+     {{name}} and {{password}}. Defaults to ALTER ROLE.",
 );
 const POLICY: Field = Field::new(
     "password_policy",
     FieldKind::Text,
-    "Name of the policy (sys/policies/password) by which passwords are drawn; none: 20 letters, digits and dashes.",
+    "Name of the password policy (sys/policies/password) for generated passwords. Defaults \
+     to 20 letters, digits and dashes.",
 );
 const TEMPLATE: Field = Field::new(
     "username_template",
     FieldKind::Text,
-    "A template in Go's language that makes the names of new users.",
+    "Go template that generates the names of new users.",
 );
 const AUTHENTICATION: Field = Field::new(
     "password_authentication",
     FieldKind::Choice(&[SCRAM, PLAIN]),
-    "What statements get for {{password}}: what the database keeps of it, so that no log of the database shows it \
-     (scram-sha-256), or itself (password).",
+    "Value to substitute for {{password}} in statements: scram-sha-256 for a hash, which \
+     keeps the password out of the database's logs, or password for the plaintext.",
 );
 const AUTHORITIES: Field = Field::new(
     "tls_ca",
     FieldKind::Text,
-    "Who may have signed the certificate of the database, in PEM; none: whom the system trusts.",
+    "PEM-encoded CA certificates for verifying the database server. Defaults to the system \
+     trust store.",
 );
 const CERTIFICATE: Field = Field::new(
     "tls_certificate",
     FieldKind::Text,
-    "Certificate and key in PEM that are shown to the database.",
+    "PEM-encoded client certificate and private key to present to the database.",
 )
 .secret();
 const PRIVATE_KEY: Field = Field::new(
@@ -113,7 +116,7 @@ const PRIVATE_KEY: Field = Field::new(
 const CONNECTIONS: Field = Field::new(
     "max_open_connections",
     FieldKind::Number,
-    "Connections to the database at a time; 0: 4.",
+    "Maximum number of open connections to the database. If 0, the default of 4 applies.",
 );
 
 pub(super) const FIELDS: &[Field] = &[
@@ -147,7 +150,7 @@ pub(super) const FIELDS: &[Field] = &[
     unsupported::SERVICE_ACCOUNT,
 ];
 
-/// A connection.
+/// A stored connection.
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Connection {
@@ -159,7 +162,7 @@ pub(super) struct Connection {
     pub password: String,
     #[prost(string, repeated, tag = "4")]
     allowed_roles: Vec<String>,
-    /// Empty: the usual one.
+    /// If empty, the default template applies.
     #[prost(string, tag = "5")]
     username_template: String,
     #[prost(bool, tag = "6")]
@@ -168,15 +171,15 @@ pub(super) struct Connection {
     authorities: String,
     #[prost(string, tag = "9")]
     certificate: String,
-    /// 0: as usual.
+    /// If 0, the default applies.
     #[prost(uint32, tag = "10")]
     connections_max: u32,
     #[prost(string, repeated, tag = "12")]
     pub rotation_statements: Vec<String>,
-    /// The password is being changed.
+    /// The rotation in progress, if any.
     #[prost(message, optional, tag = "13")]
     pub password_change: Option<PasswordChange>,
-    /// Empty: the usual one.
+    /// If empty, the default policy applies.
     #[prost(string, tag = "14")]
     password_policy: String,
     /// Empty before cluster version 2.
@@ -189,20 +192,20 @@ impl Record for Connection {
 }
 
 impl Connection {
-    /// The connection of this name, which must be there.
+    /// Returns the named connection, which must exist.
     pub fn of(scope: &Scope<'_>, name: &str) -> Result<Self, Refusal> {
-        let missing = || Refusal::invalid("the role's connection isn't configured");
+        let missing = || Refusal::invalid("the role's connection is not configured");
         scope.get::<Self>(name)?.ok_or_else(missing)
     }
 
-    /// Refuses a role that may not use it.
+    /// Rejects a role that is not in `allowed_roles`.
     pub fn check_role(&self, role: &str) -> Result<(), Refusal> {
         match self.allowed_roles.iter().any(|pattern| fits(pattern, role)) {
             true => Ok(()),
             false => Err(Refusal::new(
                 ErrorKind::FailedPrecondition,
                 "ROLE_NOT_ALLOWED",
-                "the connection doesn't allow this role: see its allowed_roles",
+                "the role is not in the connection's allowed_roles",
             )),
         }
     }
@@ -214,7 +217,7 @@ impl Connection {
         }
     }
 
-    /// How to log in there.
+    /// Returns the settings for connecting to the database.
     pub fn server(&self, scope: &Scope<'_>, name: &str) -> PostgresServer {
         PostgresServer {
             connection: connection_key(scope.context.view, scope.mount.id, name),
@@ -234,7 +237,8 @@ impl Connection {
         }
     }
 
-    /// A password for one of its users. A role may name a policy of its own.
+    /// Generates a password for a user. A non-empty `role_policy` overrides the connection's
+    /// policy.
     pub fn new_password(
         &self,
         scope: &Scope<'_>,
@@ -253,11 +257,12 @@ impl Connection {
         Ok(policy.generate(random))
     }
 
-    /// Refuses to change a password that isn't kept here, or that stands in the address, too.
+    /// Checks that the root password can be rotated: it must be stored in the connection's fields,
+    /// not in the URL.
     pub fn check_own_password(&self) -> Result<(), Refusal> {
         for (field, kept) in [(USERNAME, &self.username), (PASSWORD, &self.password)] {
             if kept.is_empty() {
-                let problem = "the connection has none, so there is nothing to change";
+                let problem = "is not set on the connection, so the root password cannot be rotated";
                 return Err(Refusal::argument(field.name, problem));
             }
         }
@@ -265,7 +270,8 @@ impl Connection {
             false => Ok(()),
             true => Err(Refusal::argument(
                 URL.name,
-                "it has a user of its own: write {{username}} and {{password}} there first",
+                "contains literal credentials; replace them with {{username}} and \
+                 {{password}} first",
             )),
         }
     }
@@ -302,12 +308,12 @@ impl Connection {
         if let Some(connections) = request.number(&CONNECTIONS)? {
             let number = u32::try_from(connections).ok();
             let number = number.filter(|_| connections <= DATABASE_CONNECTIONS_MAX);
-            let problem = format!("at most {DATABASE_CONNECTIONS_MAX}");
+            let problem = format!("must be at most {DATABASE_CONNECTIONS_MAX}");
             self.connections_max =
                 number.ok_or_else(|| Refusal::argument(CONNECTIONS.name, problem))?;
         }
         if self.url.is_empty() {
-            return Err(Refusal::argument(URL.name, "it is needed"));
+            return Err(Refusal::argument(URL.name, "this field is required"));
         }
         if !self.username_template.is_empty() {
             let about = username::About {
@@ -378,11 +384,13 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         return Err(pending());
     }
     if change.is_some() && user != connection.username {
-        let problem = "it isn't known yet which password its user has: rotate-root finds out";
+        let problem = "cannot be changed until the unfinished password rotation is resolved; run \
+             rotate-root first";
         return Err(Refusal::argument(USERNAME.name, problem));
     }
     let is_verified = request.boolean(&VERIFY)?.unwrap_or(true);
-    // A password that is given and taken by the database is the right one.
+    // A password that the request supplies and the database accepts supersedes an unfinished
+    // rotation.
     if !(request.is_given(&PASSWORD) && is_verified) {
         connection.password_change = change;
     }
@@ -391,8 +399,9 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         && credential::is_needed(request.context.view, request.mount.id, name)?
     {
         return Err(in_use(
-            "users that were made by this connection are still there, and connection_url leads elsewhere: revoke their \
-             leases first, or say same_database if only its address has changed",
+            "connection_url points to a different database, and users issued by this \
+             connection still exist; revoke their leases first, or set same_database if only \
+             the address has changed",
         ));
     }
     if is_verified {
@@ -403,12 +412,12 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         if let PostgresAnswer::Refused(problem) | PostgresAnswer::Unreachable(problem) =
             request.ask_postgres(call)?
         {
-            let message = format!("nobody can log in there: {problem}");
+            let message = format!("failed to log in to the database: {problem}");
             return Err(Refusal::argument(URL.name, message));
         }
     }
     let mut warnings = settings::update(&mut connection.settings, request)?;
-    // The URL can name a user of its own.
+    // The URL can specify its own user.
     let may_change_admin = user != connection.username || old_url != connection.url;
     if may_change_admin && credential::is_needed(request.context.view, request.mount.id, name)? {
         warnings.extend(check_admin(
@@ -452,17 +461,17 @@ fn check_admin(
     }
 }
 
-/// It is needed as long as users are there that it has made.
+/// Deletes a connection, unless it is still needed to revoke issued users.
 pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = request.segment("name");
     if credential::is_needed(request.context.view, request.mount.id, name)? {
         return Err(in_use(
-            "users that were made by this connection are still there: revoke their leases first",
+            "users issued by this connection still exist; revoke their leases first",
         ));
     }
     let connection = request.get::<Connection>(name)?;
     let change = connection.and_then(|connection| connection.password_change);
-    // Made anew with the old password, it wouldn't know the next one.
+    // Deleting the connection now would lose a new password that may still take effect.
     if change.is_some_and(|change| change.is_unsettled(request.context.now)) {
         return Err(pending());
     }

@@ -1,4 +1,4 @@
-//! database: users of databases, each on a lease. PostgreSQL is the one that is known.
+//! The database secrets engine: issues leased database users. Only PostgreSQL is supported.
 
 mod change;
 mod connection;
@@ -35,7 +35,7 @@ use crate::{
     request::{Request, Scope},
 };
 
-/// Gives a user more time.
+/// The default renewal statement.
 const RENEW: &str = r#"ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"#;
 
 /// The engine.
@@ -44,21 +44,22 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Secrets,
     version: None,
     built_in: false,
-    help: "Makes users of PostgreSQL databases, each with a password of its own and on a lease: when that ends, the \
-           user is dropped, and its sessions end. A connection says where the database is, a role which rights its \
-           users have.",
+    help: "Issues PostgreSQL users, each with its own password and lease. When the lease \
+         expires or is revoked, the user is dropped and its sessions are terminated. A \
+         connection defines how to reach the database, and a role defines its users' \
+         privileges.",
     endpoints: &[
         Endpoint::new(
             Verb::List,
             "config",
             connection::list,
-            "Lists the names of all connections.",
+            "List all connections.",
         ),
         Endpoint::new(
             Verb::Read,
             "config/{name}",
             connection::read,
-            "Reads a connection, without its password.",
+            "Read a connection, without its password.",
         ),
         Endpoint {
             fields: connection::FIELDS,
@@ -67,22 +68,22 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "config/{name}",
                 connection::write,
-                "Makes a connection, or changes what is given.",
+                "Create or update a connection. Omitted fields keep their values.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "config/{name}",
             connection::delete,
-            "Deletes a connection, unless users that it has made are still there.",
+            "Delete a connection. Fails while users that it issued still exist.",
         ),
         Endpoint::new(
             Verb::List,
             "roles",
             role::list,
-            "Lists the names of all roles.",
+            "List all roles.",
         ),
-        Endpoint::new(Verb::Read, "roles/{name}", role::read, "Reads a role."),
+        Endpoint::new(Verb::Read, "roles/{name}", role::read, "Read a role."),
         Endpoint {
             fields: role::FIELDS,
             exists: Some(role::exists),
@@ -90,38 +91,39 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "roles/{name}",
                 role::write,
-                "Makes a role, or changes what is given.",
+                "Create or update a role. Omitted fields keep their values.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "roles/{name}",
             role::delete,
-            "Deletes a role. Users that it has made live on, and are renewed and ended as it said.",
+            "Delete a role. Its existing users remain, and are renewed and revoked with the \
+             role's original statements.",
         ),
         Endpoint::new(
             Verb::Read,
             "creds/{name}",
             create_user,
-            "Makes a user with the rights of a role, on a lease.",
+            "Generate a leased database user for a role.",
         ),
         Endpoint::new(
             Verb::Write,
             "rotate-root/{name}",
             rotation::rotate_root,
-            "Gives the user of a connection a new password, which nobody is shown.",
+            "Rotate the password of the connection's user. The new password is never revealed.",
         ),
         Endpoint::new(
             Verb::Write,
             "reset/{name}",
             rotation::reset,
-            "Ends the sessions of a connection; whoever needs one opens it anew.",
+            "Close the connection's open sessions. They are reopened on demand.",
         ),
         Endpoint::new(
             Verb::List,
             "static-roles",
             static_role::list,
-            "Lists the names of all static roles.",
+            "List all static roles.",
         ),
         Endpoint {
             fields: static_role::READ_FIELDS,
@@ -129,7 +131,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Read,
                 "static-roles/{name}",
                 static_role::read,
-                "Reads a static role, without its password.",
+                "Read a static role, without its password.",
             )
         },
         Endpoint {
@@ -139,14 +141,15 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "static-roles/{name}",
                 static_role::write,
-                "Takes over a user that is there: its password is changed now, and from then on by itself.",
+                "Create or update a static role for an existing user. Its password is \
+                 rotated on creation, and then periodically.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "static-roles/{name}",
             static_role::delete,
-            "Deletes a static role. Its user keeps the password that it has.",
+            "Delete a static role. The user keeps its current password.",
         ),
         Endpoint {
             fields: static_role::READ_FIELDS,
@@ -154,14 +157,14 @@ pub static BACKEND: Backend = Backend {
                 Verb::Read,
                 "static-creds/{name}",
                 static_role::credentials,
-                "Reads the password of a static role.",
+                "Read the current credentials of a static role.",
             )
         },
         Endpoint::new(
             Verb::Write,
             "rotate-role/{name}",
             static_role::rotate,
-            "Changes the password of a static role now.",
+            "Rotate a static role's password immediately.",
         ),
     ],
     no_such_path: NO_SUCH_PATH,
@@ -169,7 +172,7 @@ pub static BACKEND: Backend = Backend {
     periodic: None,
 };
 
-/// What is to be known of a user to renew and to end it, whatever becomes of its role.
+/// The data needed to renew and revoke a user, even if its role is changed or deleted.
 #[derive(prost::Message)]
 struct User {
     #[prost(string, tag = "1")]
@@ -232,7 +235,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         name: username.clone(),
         password: Some(password.clone()),
         is_plain: connection.is_plain,
-        // That of the lease, once it is known.
+        // Set below, from the lease's TTL.
         ttl: None,
     };
     let granted = request.issue(new, |lease| PostgresCall {
@@ -250,7 +253,7 @@ fn create_user(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// The connections on a page of the mount's records.
+/// Returns the connections in one page of the mount's records, and the cursor for the next page.
 pub(crate) fn servers(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
@@ -264,7 +267,7 @@ pub(crate) fn servers(
     Ok((servers, rows.last().map(|row| row.key)))
 }
 
-/// The call that gives a user so much time from now on.
+/// Returns the call that makes a user valid for `ttl` from now.
 pub(crate) fn renew(
     scope: &Scope<'_>,
     record: &CredentialRecord,
@@ -288,7 +291,7 @@ pub(crate) fn renew(
     })
 }
 
-/// Where a user is to be ended, and how.
+/// Returns the server on which to revoke a user, and how to revoke it.
 pub(crate) fn end(
     scope: &Scope<'_>,
     record: &CredentialRecord,

@@ -1,4 +1,4 @@
-//! Roles: how users are made, renewed and ended, and how long they live.
+//! Dynamic roles: the statements that create, renew and revoke users, and their TTLs.
 
 use serde_json::{Value, json};
 use tenure_core::{refusal::Refusal, types::Ttl};
@@ -17,7 +17,8 @@ pub(super) const CONNECTION: Field =
 const CREATION: Field = Field::new(
     "creation_statements",
     FieldKind::Statements,
-    "Statements that make a user, with places: {{name}}, {{password}} and {{expiration}}.",
+    "Statements that create a user, with the placeholders {{name}}, {{password}} and \
+     {{expiration}}.",
 );
 const REVOCATION: Field = Field::new(
     "revocation_statements",
@@ -27,33 +28,35 @@ const REVOCATION: Field = Field::new(
 const RENEWAL: Field = Field::new(
     "renew_statements",
     FieldKind::Statements,
-    "Statements that give a user more time; none: ALTER ROLE with VALID UNTIL.",
+    "Statements that extend a user's validity. Defaults to ALTER ROLE with VALID UNTIL.",
 );
 const ROLLBACK: Field = Field::new(
     "rollback_statements",
     FieldKind::Statements,
-    "They are kept and never run: users are made in one transaction, which is undone as a whole.",
+    "Stored but never run: users are created in one transaction, which rolls back as a whole.",
 );
 const DEFAULT_TTL: Field = Field::new(
     "default_ttl",
     FieldKind::Duration,
-    "How long a user lives; 0: as long as the mount says.",
+    "Default TTL of a user's lease. If 0, the mount's default TTL applies.",
 );
 const MAX_TTL: Field = Field::new(
     "max_ttl",
     FieldKind::Duration,
-    "How long it lives at most, renewals included; 0: as long as the mount says.",
+    "Maximum lifetime of a user's lease, including renewals. If 0, the mount's maximum TTL \
+     applies.",
 );
 pub(super) const KIND: Field = Field::new(
     "credential_type",
     FieldKind::Choice(&["password"]),
-    "What users prove who they are with: a password.",
+    "Type of credential. Only \"password\" is supported.",
 );
 
 const CONFIG: Field = Field::new(
     "credential_config",
     FieldKind::Map,
-    "With password_policy: the name of the policy by which passwords are drawn, instead of that of the connection.",
+    "Credential options. The key password_policy names a password policy that overrides the \
+     connection's.",
 );
 
 pub(super) const FIELDS: &[Field] = &[
@@ -68,14 +71,14 @@ pub(super) const FIELDS: &[Field] = &[
     CONFIG,
 ];
 
-/// The password policy of a role's own.
+/// Reads and writes a role's password policy override, which is part of `credential_config`.
 pub(super) struct OwnPolicy;
 
 impl OwnPolicy {
     pub const FIELD: Field = CONFIG;
     const NAME: &str = "password_policy";
 
-    /// What a request makes of it; `None`: it stays.
+    /// Returns the policy name in the request, or `None` if `credential_config` is omitted.
     pub fn of(request: &Request<'_>) -> Result<Option<String>, Refusal> {
         let config = request.map(&CONFIG)?;
         let name = config.map(|mut config| config.remove(Self::NAME).flatten());
@@ -92,7 +95,7 @@ impl OwnPolicy {
         Ok((!names.is_empty()).then_some(warning))
     }
 
-    /// Shows it, if there is one.
+    /// Adds the policy name to a read response, unless it is empty.
     pub fn show(name: &str, shown: &mut Value) {
         if !name.is_empty() {
             shown[CONFIG.name] = json!({ Self::NAME: name });
@@ -100,7 +103,7 @@ impl OwnPolicy {
     }
 }
 
-/// A role.
+/// A stored dynamic role.
 #[derive(prost::Message)]
 pub(super) struct Role {
     #[prost(string, tag = "1")]
@@ -113,12 +116,12 @@ pub(super) struct Role {
     pub renewal: Vec<String>,
     #[prost(string, repeated, tag = "5")]
     rollback: Vec<String>,
-    /// Seconds; 0: the mount's.
+    /// In seconds. If 0, the mount's TTL applies.
     #[prost(uint64, tag = "6")]
     default_ttl_s: u64,
     #[prost(uint64, tag = "7")]
     max_ttl_s: u64,
-    /// Empty: that of the connection.
+    /// If empty, the connection's policy applies.
     #[prost(string, tag = "8")]
     pub password_policy: String,
 }
@@ -171,7 +174,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = request.segment("name");
     if request.get::<StaticRole>(name)?.is_some() {
         return Err(Refusal::invalid(
-            "there is a static role of this name already",
+            "a static role with this name already exists",
         ));
     }
     let mut role = request.get::<Role>(name)?.unwrap_or_default();
@@ -196,20 +199,20 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         (MAX_TTL, &mut role.max_ttl_s),
     ] {
         if request.is_negative(&field) {
-            return Err(Refusal::argument(field.name, "not below zero"));
+            return Err(Refusal::argument(field.name, "must not be negative"));
         }
         if let Some(given) = request.duration(&field)? {
             *seconds = given.as_seconds();
         }
     }
     if role.connection.is_empty() {
-        return Err(Refusal::argument(CONNECTION.name, "it is needed"));
+        return Err(Refusal::argument(CONNECTION.name, "this field is required"));
     }
     if role.creation.is_empty() {
-        return Err(Refusal::argument(CREATION.name, "they are needed"));
+        return Err(Refusal::argument(CREATION.name, "this field is required"));
     }
     if role.max_ttl_s > 0 && role.default_ttl_s > role.max_ttl_s {
-        return Err(Refusal::argument(DEFAULT_TTL.name, "longer than max_ttl"));
+        return Err(Refusal::argument(DEFAULT_TTL.name, "must not exceed max_ttl"));
     }
     request.put(name, &role)?;
     Ok(Reply {

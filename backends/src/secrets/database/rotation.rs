@@ -1,5 +1,5 @@
-//! The passwords that a mount changes: those of connections when somebody asks for it, those of static roles also by
-//! themselves; and what is left of attempts that broke off.
+//! Plans password rotations. A connection's root password is rotated on request, and a static
+//! role's also periodically. Interrupted rotations are resumed here too.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ use crate::{
     rotation::DuePasswords,
 };
 
-/// Refuses to begin anything without a working connection.
+/// Checks that the database accepts a login, before anything is started.
 pub(super) fn check_server(request: &Request<'_>, server: &PostgresServer) -> Result<(), Refusal> {
     let call = PostgresCall {
         server: server.clone(),
@@ -38,7 +38,7 @@ pub(super) fn check_server(request: &Request<'_>, server: &PostgresServer) -> Re
     }
 }
 
-/// Gives the user of a connection a new password, which nobody is shown.
+/// Rotates the password of the connection's user. The new password is never returned.
 pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = request.segment("name");
     let connection = request.get::<Connection>(name)?;
@@ -58,7 +58,7 @@ pub(super) fn rotate_root(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-/// Ends the sessions of a connection.
+/// Closes a connection's open sessions.
 pub(super) fn reset(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = request.segment("name");
     let connection = request.get::<Connection>(name)?;
@@ -68,7 +68,8 @@ pub(super) fn reset(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-/// What sets the password of a connection's own user, or finds out what became of an attempt.
+/// Returns the rotation that sets a connection's root password, or that checks the outcome of an
+/// earlier attempt.
 fn of_root(scope: &Scope<'_>, name: &str, connection: &Connection, work: PostgresWork) -> Rotation {
     let server = connection.server(scope, name);
     let with = |password: &Secret<String>| PostgresServer {
@@ -93,7 +94,7 @@ fn of_root(scope: &Scope<'_>, name: &str, connection: &Connection, work: Postgre
     }
 }
 
-/// A page of the mount's records, whatever they are.
+/// Returns one page of the mount's records, of all kinds.
 pub(super) fn page(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
@@ -106,7 +107,7 @@ pub(super) fn page(
     Ok(rows)
 }
 
-/// The passwords that are due on a page of the mount's records.
+/// Returns the passwords that are due for rotation in one page of the mount's records.
 pub(crate) fn due(
     scope: &Scope<'_>,
     after: Option<BackendKey>,
@@ -145,8 +146,8 @@ pub(crate) fn due(
     Ok((due.into_values().collect(), next))
 }
 
-/// Begins what is due: the password of a static role is set; of that of a connection, which nobody has asked to change
-/// now, it is found out what became of the last attempt.
+/// Starts a rotation that is due. For a static role, it sets the new password. For a connection, it
+/// only checks the outcome of the last attempt, since no caller requested a rotation.
 pub(crate) fn begin_due(
     scope: &Scope<'_>,
     of: &PasswordOf,
@@ -165,7 +166,7 @@ pub(crate) fn begin_due(
         if change.is_none() {
             return Ok(None);
         }
-        // There is a next one: none is drawn.
+        // The new password already exists, so the generator is never called.
         PasswordChange::begin(&mut change, now, || Err(pending()))?;
         connection.password_change = change;
         records::write(scope.context, place, &connection, &mut txn, random)?;
@@ -184,7 +185,8 @@ pub(crate) fn begin_due(
     Ok(Some((txn, rotation)))
 }
 
-/// Takes note of what came of the attempt that began then; `None`: it is too late for that.
+/// Records the outcome of the attempt that started at `started_at`. Returns `None` if that attempt
+/// is stale.
 pub(crate) fn finish(
     scope: &Scope<'_>,
     (of, began): (&PasswordOf, UnixMillis),

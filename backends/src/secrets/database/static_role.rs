@@ -1,4 +1,4 @@
-//! Static roles: users that were there before, and whose passwords are kept here and changed now and then.
+//! Static roles: existing database users whose passwords Tenure stores and rotates periodically.
 
 use serde_json::json;
 use tenure_core::{random::Random, refusal::Refusal, types::UnixMillis};
@@ -25,17 +25,19 @@ use crate::{
 const USERNAME: Field = Field::new(
     "username",
     FieldKind::Text,
-    "The user whose password is changed. It has to be there already, and can't be another one later.",
+    "Database user whose password is rotated. The user must already exist, and cannot be \
+     changed later.",
 );
 const PERIOD: Field = Field::new(
     "rotation_period",
     FieldKind::Duration,
-    "After so long the password is changed; 5 seconds at least.",
+    "Interval between password rotations. Must be at least 5 seconds.",
 );
 const STATEMENTS: Field = Field::new(
     "rotation_statements",
     FieldKind::Statements,
-    "Statements that set a password, with places: {{name}} and {{password}}; none: ALTER ROLE.",
+    "Statements that set the password, with the placeholders {{name}} and {{password}}. \
+     Defaults to ALTER ROLE.",
 );
 
 pub(super) const FIELDS: &[Field] = &[
@@ -53,11 +55,12 @@ pub(super) const FIELDS: &[Field] = &[
 ];
 pub(super) const READ_FIELDS: &[Field] = &[unsupported::READ_SNAPSHOT];
 
-/// Whatever an address says as whom to log in: nobody takes over the user of the connection.
+/// Prevents a static role from managing the connection's own user, even if that user is set only in
+/// the URL.
 const NOT_OWN: &str = "DO $tenure$ BEGIN IF session_user = '{{name}}' THEN
 RAISE EXCEPTION 'this is the user of the connection: rotate-root changes its password'; END IF; END $tenure$";
 
-/// A user whose password is kept here.
+/// A stored static role.
 #[derive(prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct StaticRole {
@@ -69,15 +72,15 @@ pub(super) struct StaticRole {
     statements: Vec<String>,
     #[prost(uint64, tag = "4")]
     period_s: u64,
-    /// Empty: the first one is being set.
+    /// Empty until the first rotation completes.
     #[prost(string, tag = "5")]
     password: String,
-    /// When it was changed last.
+    /// The time of the last rotation.
     #[prost(uint64, tag = "6")]
     changed_ms: u64,
     #[prost(message, optional, tag = "7")]
     pub change: Option<PasswordChange>,
-    /// Empty: that of the connection.
+    /// If empty, the connection's policy applies.
     #[prost(string, tag = "8")]
     password_policy: String,
 }
@@ -91,7 +94,7 @@ impl StaticRole {
         UnixMillis::new(self.changed_ms).saturating_add_ms(self.period_s.saturating_mul(1_000))
     }
 
-    /// Whether its password is to be changed now.
+    /// Returns whether the password is due for rotation.
     pub fn is_due(&self, now: UnixMillis) -> bool {
         match &self.change {
             Some(change) => change.is_due(now),
@@ -99,7 +102,7 @@ impl StaticRole {
         }
     }
 
-    /// Begins to change its password.
+    /// Starts a rotation of the password.
     pub fn begin(
         &mut self,
         scope: &Scope<'_>,
@@ -107,10 +110,11 @@ impl StaticRole {
         connection: &Connection,
         random: &mut dyn Random,
     ) -> Result<Rotation, Refusal> {
-        // All ways pass here: who may use the connection, and for whom, may have changed since the last time.
+        // Check on every rotation, because the connection's allowed roles and user may have
+        // changed.
         connection.check_role(name)?;
         if self.username == connection.username {
-            let problem = "this is the user of the connection: rotate-root changes its password";
+            let problem = "is the connection's own user; use rotate-root to change its password";
             return Err(Refusal::argument(USERNAME.name, problem));
         }
         let now = scope.context.now;
@@ -130,19 +134,20 @@ impl StaticRole {
                 server: connection.server(scope, &self.connection),
                 work: PostgresWork::Run(statements),
             },
-            // Its user may have no right to log in from here.
+            // No login probes, because the user may not be allowed to log in from this host.
             proofs: None,
             request: None,
         })
     }
 
-    /// Takes note of what came of an attempt. `false`: it has never had a password, and is no role.
+    /// Records the outcome of an attempt. Returns false if the initial rotation failed, in which
+    /// case the role must be deleted.
     pub fn finish(&mut self, outcome: RotationOutcome, now: UnixMillis) -> bool {
         let is_first = self.change.as_ref().is_some_and(PasswordChange::is_first);
         let is_refused = is_first && outcome == RotationOutcome::Untouched;
         let outcome = match outcome {
             RotationOutcome::Untouched if self.password.is_empty() && is_first => return false,
-            // It is still due.
+            // The rotation is still due, so retry it.
             RotationOutcome::Untouched => RotationOutcome::Doubtful,
             outcome => outcome,
         };
@@ -150,7 +155,8 @@ impl StaticRole {
         if outcome == RotationOutcome::Changed {
             self.changed_ms = now.get();
         }
-        // Perhaps the database wants another kind of password: the next attempt draws one.
+        // The database may have rejected this particular password, so the next attempt generates a
+        // new one.
         if let Some(change) = self.change.as_mut().filter(|_| is_refused) {
             change.next.clear();
         }
@@ -188,7 +194,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     unsupported::reject(request, FIELDS)?;
     let name = request.segment("name");
     if request.get::<Role>(name)?.is_some() {
-        return Err(Refusal::invalid("there is a role of this name already"));
+        return Err(Refusal::invalid("a dynamic role with this name already exists"));
     }
     let found = request.get::<StaticRole>(name)?;
     let is_new = found.is_none();
@@ -200,12 +206,12 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         match request.text(&field)?.filter(|text| !text.is_empty()) {
             Some(given) if is_new => *kept = given,
             Some(given) if given != *kept => {
-                return Err(Refusal::argument(field.name, "it can't be changed"));
+                return Err(Refusal::argument(field.name, "cannot be changed"));
             }
             _ => {}
         }
         if kept.is_empty() {
-            return Err(Refusal::argument(field.name, "it is needed"));
+            return Err(Refusal::argument(field.name, "this field is required"));
         }
     }
     if let Some(statements) = request.statements(&STATEMENTS)? {
@@ -218,7 +224,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         role.period_s = period.as_seconds();
     }
     if role.period_s < STATIC_ROLE_PERIOD_SECONDS_MIN {
-        let problem = format!("{STATIC_ROLE_PERIOD_SECONDS_MIN} seconds at least");
+        let problem = format!("must be at least {STATIC_ROLE_PERIOD_SECONDS_MIN} seconds");
         return Err(Refusal::argument(PERIOD.name, problem));
     }
     let mut reply = Reply::default();
@@ -234,7 +240,7 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = request.segment("name");
     let (role, now) = (request.get::<StaticRole>(name)?, request.context.now);
     let change = role.and_then(|role| role.change);
-    // The last password that anybody could read may be replaced behind it.
+    // An attempt in progress may still replace the last password that clients could read.
     if change.is_some_and(|change| change.is_unsettled(now)) {
         return Err(pending());
     }
@@ -242,7 +248,7 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-/// Shows the password of a static role, and for how long it is good.
+/// Returns a static role's password and the time until its next rotation.
 pub(super) fn credentials(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     unsupported::reject(request, READ_FIELDS)?;
     let name = request.segment("name");
@@ -262,7 +268,7 @@ pub(super) fn credentials(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::json(shown.to_string()))
 }
 
-/// Changes the password of a static role now.
+/// Rotates a static role's password immediately.
 pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let name = request.segment("name");
     let role = request.get::<StaticRole>(name)?.ok_or_else(unknown)?;

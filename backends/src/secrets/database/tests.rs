@@ -1,5 +1,5 @@
-//! What roles and connections say, and what is made of it. What databases do is tested on a real one
-//! (`tests/e2e/database`).
+//! Tests of database roles, connections and the calls that they plan. `tests/e2e/database` tests
+//! against a real PostgreSQL server.
 
 use tenure_core::{
     lease::credential,
@@ -53,18 +53,18 @@ fn a_connection_is_shown_without_its_password() {
     assert_eq!(shown["allowed_roles"], json!(["app", "other"]));
     assert_eq!(shown["connection_details"]["username"], "admin");
     assert!(!shown.to_string().contains("canary"), "{shown}");
-    // What isn't given stays.
+    // Omitted fields keep their values.
     let change = json!({"plugin_name": "postgresql-database-plugin", "username": "root"});
     world.write("db/config/pg", change.clone()).unwrap();
     let shown = world.read("db/config/pg").unwrap();
     assert_eq!(shown["allowed_roles"], json!(["app", "other"]));
     assert_eq!(world.list("db/config").unwrap(), ["pg"]);
-    // Nobody can log in there: nothing is written.
+    // If the login fails, nothing is written.
     world.database = PostgresAnswer::Refused("wrong password".to_owned());
     let refused = world.write("db/config/new", change.clone());
     assert_eq!(
         refused.unwrap_err().to_string(),
-        "connection_url: it is needed"
+        "connection_url: this field is required"
     );
     let mut new = change;
     new["connection_url"] = json!("postgresql://db");
@@ -82,7 +82,7 @@ fn a_role_is_kept_as_it_was_given() {
     let mut world = world();
     let role = world.read("db/roles/app").unwrap();
     assert_eq!(role["creation_statements"], json!([CREATION]));
-    // Statements hold commas.
+    // Statements are not split at commas.
     assert_eq!(role["revocation_statements"], json!(["SELECT 1, 2"]));
     assert_eq!(
         (&role["default_ttl"], &role["max_ttl"]),
@@ -118,17 +118,17 @@ fn a_user_is_made_on_a_lease() {
     let user = shown(reply);
     let name = user["username"].as_str().unwrap();
     assert!(name.starts_with("v-root-app-"), "{name}");
-    // Its lease ends by itself soon, unless somebody says that the user is there.
+    // The lease is short until the user's creation is confirmed.
     let row = &world.rows::<Leases>()[0];
     assert!(row.value.is_issuing() && row.value.payload.expose().is_empty());
     let left = row.value.expires.remaining(world.now).as_seconds();
     assert!(left <= 20, "{left}");
-    // What ends it doesn't need the role.
+    // Revocation does not need the role.
     world.delete("db/roles/app").unwrap();
     let record = world.rows::<Credentials>()[0].value.clone();
     let ended = world.commit(|context, _| {
         let EndedCredential::Postgres(server, user) = end_of(context, &record)? else {
-            panic!("it isn't a user of PostgreSQL");
+            panic!("expected a PostgreSQL user");
         };
         assert_eq!(server.username, "admin");
         let txn = Default::default();
@@ -142,7 +142,8 @@ fn a_user_is_made_on_a_lease() {
         (ended.name.as_str(), ended.texts),
         (name, vec!["SELECT 1, 2".to_owned()])
     );
-    // Nor can it do without the connection, or with one that leads elsewhere.
+    // It does need the connection, which therefore cannot be deleted or pointed at another
+    // database.
     let refused = world.ask("db/config/pg", TestRequest::Delete);
     assert_eq!(reason(refused), "CONNECTION_IN_USE");
     let mut moved = json!({
@@ -155,7 +156,7 @@ fn a_user_is_made_on_a_lease() {
     world.write("db/config/pg", moved).unwrap();
 }
 
-/// Near the longest life of its lease a renewal asks for less each time that it runs again.
+/// Near the lease's maximum TTL, a renewal requests a shorter TTL each time it is planned again.
 #[test]
 fn a_user_with_more_time_than_is_left_has_enough() {
     let mut world = world();
@@ -214,7 +215,7 @@ fn a_credential_that_nobody_confirms_is_put_where_it_ends() {
     assert_eq!(world.rows::<Credentials>().len(), 1);
 }
 
-/// Those that are due now.
+/// Returns the passwords that are due for rotation.
 fn due_now(world: &mut TestCluster) -> Vec<PasswordOf> {
     let mount = world.rows::<Mounts>()[0].value[0].id;
     let due = world.commit(|context, _| {
@@ -242,7 +243,7 @@ fn finish(world: &mut TestCluster, of: &PasswordOf, outcome: RotationOutcome) {
     finished.unwrap();
 }
 
-/// Planted bug: the next password is forgotten when nobody knows what came of an attempt. Caught: nothing was due.
+/// The new password must be kept while the outcome of an attempt is unknown.
 #[test]
 fn the_password_of_a_connection_is_one_of_two_until_one_is_proven() {
     let mut world = world();
@@ -251,7 +252,7 @@ fn the_password_of_a_connection_is_one_of_two_until_one_is_proven() {
         "INVALID_ARGUMENT"
     );
     world.write("db/rotate-root/pg", json!({})).unwrap();
-    // An attempt is under way.
+    // An attempt is in progress.
     let again = world.write("db/rotate-root/pg", json!({}));
     assert_eq!(reason(again), "ROTATION_PENDING");
     let plugin = "postgresql-database-plugin";
@@ -259,7 +260,7 @@ fn the_password_of_a_connection_is_one_of_two_until_one_is_proven() {
     let refused = world.write("db/config/pg", given.clone());
     assert_eq!(reason(refused), "ROTATION_PENDING");
     assert!(due_now(&mut world).is_empty());
-    // Nobody knows what came of it.
+    // The attempt times out with an unknown outcome.
     world.now = world.now.saturating_add_ms(20_000);
     let due = due_now(&mut world);
     assert!(due[0].is_root && due[0].name == "pg", "{due:?}");
@@ -277,7 +278,7 @@ fn the_password_of_a_connection_is_one_of_two_until_one_is_proven() {
     world.now = world.now.saturating_add_ms(20_000);
     let rotation = begin(&mut world, &due[0]);
     assert!(rotation.proofs.unwrap().old.password == proofs.next.password);
-    // Somebody has set another one by hand, and says so.
+    // An operator sets another password manually and updates the connection.
     world.now = world.now.saturating_add_ms(20_000);
     world.write("db/config/pg", given).unwrap();
     assert!(due_now(&mut world).is_empty());
@@ -322,7 +323,7 @@ fn a_static_role_keeps_the_password_of_a_user() {
         is_root: false,
         name: "other".to_owned(),
     };
-    // A user that can't be changed is no role; one that may have been changed is.
+    // The role is deleted if its first rotation changed nothing.
     finish(&mut world, &of, RotationOutcome::Untouched);
     assert_eq!(
         reason(world.read("db/static-roles/other")),
@@ -339,7 +340,7 @@ fn a_static_role_keeps_the_password_of_a_user() {
     world.now = world.now.saturating_add_ms(3_600_000);
     assert_eq!(due_now(&mut world), std::slice::from_ref(&of));
     begin(&mut world, &of);
-    // It is good until the next one is known to be.
+    // The old password is served until the new one is confirmed.
     assert_eq!(
         world.read("db/static-creds/other").unwrap()["password"],
         first["password"]
@@ -355,7 +356,7 @@ fn a_static_role_keeps_the_password_of_a_user() {
     assert!(shown["last_vault_rotation"].is_string() && shown.get("password").is_none());
 }
 
-/// Whoever may write a static role can't send its statements through another connection, nor take over its user.
+/// A static role cannot be moved to another connection, or manage the connection's own user.
 #[test]
 fn a_static_role_has_no_more_rights_than_its_connection_gives() {
     let mut world = world();
@@ -376,14 +377,14 @@ fn a_static_role_has_no_more_rights_than_its_connection_gives() {
         is_root: false,
         name: "other".to_owned(),
     };
-    // Its last password may be replaced just now.
+    // A role cannot be deleted while a rotation is in progress.
     let refused = world.ask("db/static-roles/other", TestRequest::Delete);
     assert_eq!(reason(refused), "ROTATION_PENDING");
     finish(&mut world, &of, RotationOutcome::Changed);
     let refused = world.write("db/static-roles/other", with("db_name", "second"));
     let refused = refused.unwrap_err().to_string();
     assert!(refused.starts_with("db_name: "), "{refused}");
-    // What is due asks again who may use the connection.
+    // A periodic rotation checks `allowed_roles` again.
     let plugin = "postgresql-database-plugin";
     let closed = json!({"plugin_name": plugin, "allowed_roles": "app"});
     world.write("db/config/pg", closed).unwrap();
@@ -397,7 +398,7 @@ fn a_static_role_has_no_more_rights_than_its_connection_gives() {
     world.delete("db/static-roles/other").unwrap();
 }
 
-/// Noted for another one, it would drop a password that may be in force.
+/// Recording a stale outcome could discard a password that is in effect.
 #[test]
 fn what_comes_of_an_attempt_is_noted_for_no_other_one() {
     let mut world = world();
@@ -423,9 +424,9 @@ fn what_comes_of_an_attempt_is_noted_for_no_other_one() {
     };
     world.now = world.now.saturating_add_ms(20_000);
     let of = due_now(&mut world).remove(0);
-    assert!(!late(&mut world, &of), "nobody else has begun");
+    assert!(!late(&mut world, &of), "the attempt has timed out");
     let next = begin(&mut world, &of).call.server.next_password;
-    assert!(!late(&mut world, &of), "another one has begun");
+    assert!(!late(&mut world, &of), "another attempt has started");
     finish(&mut world, &of, RotationOutcome::Doubtful);
     world.now = world.now.saturating_add_ms(20_000);
     assert!(begin(&mut world, &of).call.server.next_password == next);
@@ -452,7 +453,7 @@ fn passwords_are_drawn_as_their_policy_says() {
     assert!(is_short(&drawn["password"]), "{drawn}");
     let user = shown(creds(&mut world, "app").unwrap());
     assert!(is_short(&user["password"]), "{user}");
-    // A role may have its own.
+    // A role can override the connection's policy.
     let long = json!({"policy": r#"length = 30 rule "charset" { charset = "abc" }"#});
     world.write("sys/policies/password/long", long).unwrap();
     let own = json!({"credential_config": {"password_policy": "long"}});

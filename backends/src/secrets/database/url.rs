@@ -1,11 +1,11 @@
-//! Inspects a `connection_url` without connecting: its password, its user and the database that it leads to.
+//! Inspects a `connection_url` without connecting: its password, its user and its target database.
 
-/// An address as it may be shown: without a password that stands in it.
+/// Returns the URL with any literal password redacted.
 pub(super) fn shown(url: &str) -> String {
     const HIDDEN: &str = "***";
     const PLACE: &str = "{{password}}";
     let Some((scheme, rest)) = url.split_once("://") else {
-        // There may be spaces around =.
+        // The key-value format allows spaces around `=`.
         let text: String = url.split_whitespace().collect();
         let text = text.replace(&format!("password={PLACE}"), "");
         return match text.contains("password=") {
@@ -13,7 +13,7 @@ pub(super) fn shown(url: &str) -> String {
             false => url.to_owned(),
         };
     };
-    // Any letter of a name may be written by its number.
+    // A parameter name may be percent-encoded.
     let is_secret = |part: &str| {
         let (name, value) = part.split_once('=').unwrap_or_default();
         (name == "password" || name.contains('%')) && value != PLACE
@@ -31,14 +31,14 @@ pub(super) fn shown(url: &str) -> String {
     }
 }
 
-/// Whether an address says as whom to log in, and not by places alone.
+/// Returns whether the URL contains a literal user or password instead of only placeholders.
 pub(super) fn names_user(url: &str) -> bool {
     let places = ["{{username}}", "{{password}}"];
     if places.iter().all(|place| url.contains(place)) {
         return false;
     }
     let Some((_, rest)) = url.split_once("://") else {
-        // There may be spaces around =.
+        // The key-value format allows spaces around `=`.
         let text: String = url.split_whitespace().collect();
         return ["user=", "password="]
             .iter()
@@ -46,12 +46,13 @@ pub(super) fn names_user(url: &str) -> bool {
     };
     let query = rest.split_once('?').map_or("", |(_, query)| query);
     let names = query.split('&').filter_map(|part| part.split_once('='));
-    // Any letter of a name may be written by its number.
+    // A parameter name may be percent-encoded.
     let is_own = |name: &str| ["user", "password"].contains(&name) || name.contains('%');
     rest.contains('@') || names.map(|(name, _)| name).any(is_own)
 }
 
-/// What of an address says where it leads: neither as whom, nor whether over TLS.
+/// Returns the parts of the URL that identify the database, without credentials and TLS or
+/// connection options.
 pub(super) fn place(url: &str) -> String {
     const ELSE: [&str; 6] = [
         "user=",

@@ -1,23 +1,24 @@
-//! Names of new users, written in Go's template language as Vault has it: each is another one.
+//! Generates unique database user names from a Go template, as Vault does.
 
 use tenure_core::{random::Random, refusal::Refusal, types::UnixMillis};
 
 use crate::{limits::DATABASE_USER_BYTES_MAX, name_template};
 
-/// Display name and role, so that people know whose a user is; randomness and the time, so that no two are the same.
+/// The default template. The display name and role identify the user's owner; the random part and
+/// the time make the name unique.
 pub(super) const DEFAULT: &str = r#"{{ printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 63 }}"#;
 
-/// For whom a name is.
+/// The inputs of a username template.
 pub(super) struct About<'a> {
     /// Display name of the caller's token.
     pub display_name: &'a str,
-    /// The role.
+    /// The role's name.
     pub role: &'a str,
     /// Cluster time.
     pub now: UnixMillis,
 }
 
-/// Refuses a template that can't be read, or that doesn't make a new name each time.
+/// Rejects a template that is invalid or that produces the same name twice.
 pub(super) fn check(
     field: &str,
     template: &str,
@@ -27,10 +28,10 @@ pub(super) fn check(
     name_template::check(field, || render(template, about, random))
 }
 
-/// A new name.
+/// Generates a user name.
 ///
 /// # Errors
-/// Why the template makes none.
+/// Returns a message if the template fails or produces an invalid name.
 pub(super) fn render(
     template: &str,
     about: &About<'_>,
@@ -45,12 +46,13 @@ pub(super) fn render(
     Ok(name)
 }
 
-/// Refuses a name that would be more than a name where it stands in statements.
+/// Rejects a name that is not safe to substitute into SQL statements.
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     let is_odd = |c: char| c.is_control() || "'\"\\;$".contains(c);
     if name.is_empty() || name.len() > DATABASE_USER_BYTES_MAX || name.contains(is_odd) {
         return Err(format!(
-            "a name has 1 to {DATABASE_USER_BYTES_MAX} bytes, and none of ' \" \\ ; $ or control characters"
+            "a name must be 1 to {DATABASE_USER_BYTES_MAX} bytes, without control \
+             characters or any of ' \" \\ ; $"
         ));
     }
     Ok(())
@@ -84,7 +86,7 @@ mod tests {
                 "token_orders",
             ),
             ("{{unix_time_millis}}", "1700000000123"),
-            // Of "token-orders-service" all behind "toke" is hashed.
+            // Everything after "toke" in "token-orders-service" is hashed.
             ("{{.DisplayName | truncate_sha256 12}}", "toke9b54c90d"),
             ("{{timestamp \"20060102-150405\"}}", "20231114-221320"),
             ("{{.RoleName | hex | decode_hex | base64}}", "cmVhZG9ubHk="),

@@ -1,5 +1,6 @@
-//! kv: secrets that their writers bring. Version 1 keeps one value for each name, version 2 those before it,
-//! too. Both keep the names of secrets beside them, so that a list opens no secret.
+//! The kv secrets engine, which stores arbitrary secrets. Version 1 stores one value per path, and
+//! version 2 also keeps earlier versions. Both store names separately, so that listing decrypts no
+//! secret.
 
 mod v1;
 mod v2;
@@ -22,13 +23,13 @@ use crate::{
     request::{Request, Scope},
 };
 
-/// The name that the path of a call gives.
+/// Returns the location of the request's path in the mount's name index.
 fn place<'a>(scope: &Scope<'a>) -> Place<'a> {
     let barrier = scope.context.view.barrier();
     Place::new(barrier, scope.mount.id, scope.segments("path"))
 }
 
-/// A page of the names in a folder.
+/// Lists one page of the names under a prefix.
 fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let after = request.page.start(NameHash::from_slice)?;
     let folder = place(request);
@@ -45,7 +46,7 @@ fn list(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// A page of the paths of all secrets below a folder. That there is none is no error.
+/// Lists one page of the paths under a prefix, recursively. An empty result is not an error.
 fn scan(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let after = request.page.start(NameChain::from_slice)?;
     let folder = place(request);

@@ -1,5 +1,5 @@
-//! kv version 1: one value for each name, replaced whole. It gives back the very bytes that
-//! were written, and keeps nothing of what was there before.
+//! kv version 1: one value per path, replaced as a whole. A read returns exactly the bytes that
+//! were written, and earlier values are not kept.
 
 use tenure_core::{
     refusal::Refusal,
@@ -22,10 +22,10 @@ pub static V1: Backend = Backend {
     kind: Kind::Secrets,
     version: Some(1),
     built_in: false,
-    help: "Keeps secrets that are written to it, one value for each path. A write replaces the whole value. \
-           A field \"ttl\" of a secret tells those who read it when to read it again.",
+    help: "Stores secrets, one value per path. A write replaces the whole value. A secret's \
+         \"ttl\" field tells clients when to read it again.",
     endpoints: &[
-        Endpoint::new(Verb::Read, "{path...}", read, "Reads a secret."),
+        Endpoint::new(Verb::Read, "{path...}", read, "Read a secret."),
         Endpoint {
             fields: &[SECRET],
             exists: Some(exists),
@@ -33,21 +33,21 @@ pub static V1: Backend = Backend {
                 Verb::Write,
                 "{path...}",
                 write,
-                "Writes a secret in the place of what is there.",
+                "Create or replace a secret.",
             )
         },
-        Endpoint::new(Verb::Delete, "{path...}", delete, "Deletes a secret."),
+        Endpoint::new(Verb::Delete, "{path...}", delete, "Delete a secret."),
         Endpoint::new(
             Verb::List,
             "{path...}",
             list,
-            "Lists the names in a folder; folders end in \"/\".",
+            "List the names under a prefix. Prefixes end in \"/\".",
         ),
         Endpoint::new(
             Verb::Scan,
             "{path...}",
             scan,
-            "Lists the paths of all secrets below a folder.",
+            "List the paths of all secrets under a prefix, recursively.",
         ),
     ],
     no_such_path: UNSUPPORTED,
@@ -55,11 +55,11 @@ pub static V1: Backend = Backend {
     periodic: None,
 };
 
-const SECRET: Field = Field::others("The fields of the secret, at least one.")
+const SECRET: Field = Field::others("Fields of the secret. At least one is required.")
     .required()
     .secret();
 
-/// Not declared: what isn't a duration is a field like any other.
+/// Not declared on the endpoint, because a `ttl` that is not a duration is an ordinary field.
 const TTL: Field = Field::new("ttl", FieldKind::Duration, "");
 
 fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
@@ -74,7 +74,7 @@ fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// What the secret itself says about when to read it again.
+/// Returns the refresh interval in the secret's `ttl` or `lease` field.
 fn advice(data: &[u8]) -> Option<Ttl> {
     let fields = json::inner_object(std::str::from_utf8(data).ok()?)?;
     let ttl = fields.get("ttl").or_else(|| fields.get("lease"))?;

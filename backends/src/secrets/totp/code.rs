@@ -1,4 +1,4 @@
-//! Codes, as RFC 6238 makes them of a key and the time. Cluster time is what counts.
+//! Generates and validates TOTP codes (RFC 6238), using cluster time.
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use serde_json::json;
@@ -16,7 +16,7 @@ use crate::{
     request::Request,
 };
 
-const CODE: Field = Field::new("code", FieldKind::Text, "The code to check.")
+const CODE: Field = Field::new("code", FieldKind::Text, "Code to validate.")
     .required()
     .secret();
 
@@ -26,14 +26,14 @@ fn known(request: &Request<'_>) -> Result<Key, Refusal> {
     key::find(request)?.ok_or_else(|| Refusal::invalid("unknown key"))
 }
 
-/// The code of a period, counted from 1970 on.
+/// Returns the code for a time step, counted from the Unix epoch.
 pub(super) fn code(key: &Key, period: u64) -> Result<String, Refusal> {
     let malformed = || ReadError::Malformed {
         table: BackendRows::NAME,
     };
     let secret = hmac::Key::new(key.hash().ok_or_else(malformed)?, key.secret.expose());
     let digest = hmac::sign(&secret, &period.to_be_bytes());
-    // The last four bits say where in the digest the number lies.
+    // Dynamic truncation: the digest's last four bits give the offset of the number.
     let from = digest
         .as_ref()
         .last()
@@ -67,7 +67,7 @@ pub(super) fn check(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         .ok_or_else(|| Refusal::argument(CODE.name, "invalid number of digits for the code"))?;
     let now = request.context.now.as_seconds() / key.period_s.max(1);
     let first = now.saturating_sub(key.skew);
-    // Two periods may have the same code.
+    // Two time steps may have the same code.
     let mut fitting = Vec::new();
     for period in first..=now.saturating_add(key.skew) {
         let code = code(&key, period)?;
@@ -82,7 +82,8 @@ pub(super) fn check(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     }
     let is_valid = !fitting.is_empty();
     if is_valid {
-        // In one commit with the answer: whoever comes at the same time, at whatever node, comes too late.
+        // The use is committed before the response, so a concurrent request on any node is
+        // rejected.
         let oldest = now.saturating_sub(SKEW_MAX);
         key.used.retain(|period| *period >= oldest);
         key.used.extend(fitting);

@@ -1,4 +1,4 @@
-//! Keys: made here, or taken from elsewhere.
+//! Generates, imports and stores TOTP keys.
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -24,64 +24,68 @@ use crate::{
 const GENERATE: Field = Field::new(
     "generate",
     FieldKind::Bool,
-    "Whether the key is made here, for somebody's authenticator app; else `key` or `url` holds it.",
+    "Whether to generate a key for an authenticator app. If false, `key` or `url` supplies \
+     the key.",
 );
 const EXPORTED: Field = Field::new(
     "exported",
     FieldKind::Bool,
-    "Whether a key that is made here is shown, this once: as a URL and as a picture of it. By default it is.",
+    "Whether to return a generated key as a URL and a QR code. It cannot be retrieved \
+     later. Defaults to true.",
 );
 const KEY_SIZE: Field = Field::new(
     "key_size",
     FieldKind::Number,
-    "Bytes of a key that is made here; 20 by default.",
+    "Size of a generated key, in bytes. Defaults to 20.",
 );
 const KEY: Field = Field::new(
     "key",
     FieldKind::Text,
-    "The key of another service, in base32.",
+    "Base32-encoded key to import.",
 )
 .secret();
 const URL: Field = Field::new(
     "url",
     FieldKind::Text,
-    "The key of another service with all that belongs to it: otpauth://totp/…. What it says counts before other fields.",
+    "otpauth://totp/ URL of the key to import. Its parameters take precedence over the \
+     other fields.",
 )
 .secret();
 const ISSUER: Field = Field::new(
     "issuer",
     FieldKind::Text,
-    "Whose accounts the key is for. A key that is made here needs it.",
+    "Name of the key's issuer. Required when `generate` is true.",
 );
 const ACCOUNT_NAME: Field = Field::new(
     "account_name",
     FieldKind::Text,
-    "Whose key it is. A key that is made here needs it.",
+    "Account name. Required when `generate` is true.",
 );
 const PERIOD: Field = Field::new(
     "period",
     FieldKind::Duration,
-    "How long a code counts; 30 seconds by default.",
+    "How long each code is valid. Defaults to 30 seconds.",
 );
 const ALGORITHM: Field = Field::new(
     "algorithm",
     FieldKind::Choice(&["SHA1", "SHA256", "SHA512"]),
-    "The hash that codes are made with: SHA1, by default, SHA256 or SHA512.",
+    "Hash algorithm: SHA1 (the default), SHA256 or SHA512.",
 );
 const DIGITS: Field = Field::new(
     "digits",
     FieldKind::Number,
-    "Digits of a code: 6, by default, or 8.",
+    "Number of digits in a code: 6 (the default) or 8.",
 );
 const SKEW: Field = Field::new(
     "skew",
     FieldKind::Number,
-    "For how many periods more a code is accepted, before and after its own: 1, by default, or 0.",
+    "Number of periods before and after the current one whose codes are also accepted: 1 \
+     (the default) or 0.",
 );
 const QR_SIZE: Field = Field::new(
     "qr_size",
     FieldKind::Number,
-    "Pixels of each side of the picture; 200 by default, 0: there is none.",
+    "Width and height of the QR code in pixels, or 0 for no QR code. Defaults to 200.",
 );
 
 pub(super) const FIELDS: [Field; 12] = [
@@ -102,7 +106,7 @@ pub(super) const FIELDS: [Field; 12] = [
 /// The largest skew that a key can have.
 pub(super) const SKEW_MAX: u64 = 1;
 
-/// A key.
+/// A stored TOTP key.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Key {
@@ -114,14 +118,15 @@ pub(super) struct Key {
     pub account: String,
     #[prost(uint64, tag = "4")]
     pub period_s: u64,
-    /// As it is written.
+    /// The algorithm's name, such as `SHA1`.
     #[prost(string, tag = "5")]
     pub algorithm: String,
     #[prost(uint32, tag = "6")]
     pub digits: u32,
     #[prost(uint64, tag = "7")]
     pub skew: u64,
-    /// The periods whose codes have been accepted, as long as the largest skew would accept them.
+    /// The time steps whose codes were accepted, kept for as long as the largest skew would allow
+    /// them.
     #[prost(uint64, repeated, tag = "8")]
     pub used: Vec<u64>,
 }
@@ -131,7 +136,7 @@ impl Record for Key {
 }
 
 impl Key {
-    /// What codes are made with; `None`: a newer version has written it.
+    /// Returns the HMAC algorithm, or `None` if this version does not recognize it.
     pub fn hash(&self) -> Option<hmac::Algorithm> {
         match self.algorithm.as_str() {
             "SHA1" => Some(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY),
@@ -141,29 +146,30 @@ impl Key {
         }
     }
 
-    /// The secret as everybody writes it.
+    /// Returns the secret in unpadded base32.
     pub fn base32(&self) -> Zeroizing<String> {
         Zeroizing::new(BASE32_NOPAD.encode(self.secret.expose()))
     }
 
-    /// Whether who knows a code of the one knows that of the other: a code of eight digits ends in that of six.
+    /// Returns whether both keys produce the same codes. The digit count is ignored, because an
+    /// 8-digit code ends in the 6-digit one.
     fn has_codes_of(&self, other: &Self) -> bool {
         self.period_s == other.period_s
             && self.algorithm == other.algorithm
             && verify_slices_are_equal(self.secret.expose(), other.secret.expose()).is_ok()
     }
 
-    /// Refuses what no key can be.
+    /// Validates the key's settings.
     fn check(&self) -> Result<(), Refusal> {
         let (field, problem) = match self {
-            _ if self.digits != 6 && self.digits != 8 => (DIGITS, "6 or 8"),
-            _ if self.hash().is_none() => (ALGORITHM, "SHA1, SHA256 or SHA512"),
-            _ if self.period_s == 0 => (PERIOD, "more than no time"),
-            _ if Ttl::from_seconds(self.period_s).is_err() => (PERIOD, "too long"),
-            _ if self.skew > SKEW_MAX => (SKEW, "0 or 1"),
-            // The whole key is written each time that a code is accepted.
-            _ if self.issuer.len() > TOTP_NAME_BYTES_MAX => (ISSUER, "too long"),
-            _ if self.account.len() > TOTP_NAME_BYTES_MAX => (ACCOUNT_NAME, "too long"),
+            _ if self.digits != 6 && self.digits != 8 => (DIGITS, "must be 6 or 8"),
+            _ if self.hash().is_none() => (ALGORITHM, "must be SHA1, SHA256 or SHA512"),
+            _ if self.period_s == 0 => (PERIOD, "must be greater than zero"),
+            _ if Ttl::from_seconds(self.period_s).is_err() => (PERIOD, "is too long"),
+            _ if self.skew > SKEW_MAX => (SKEW, "must be 0 or 1"),
+            // Limit the sizes, because the whole record is rewritten for each accepted code.
+            _ if self.issuer.len() > TOTP_NAME_BYTES_MAX => (ISSUER, "is too long"),
+            _ if self.account.len() > TOTP_NAME_BYTES_MAX => (ACCOUNT_NAME, "is too long"),
             _ => return Ok(()),
         };
         Err(Refusal::argument(field.name, problem))
@@ -222,7 +228,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let reply = match is_made_here {
         true if secret.is_some() || link.is_some() => {
             let field = if secret.is_some() { KEY } else { URL };
-            let problem = "a key that is made here isn't given";
+            let problem = "must not be set when generate is true";
             return Err(Refusal::argument(field.name, problem));
         }
         true => make(request, &mut key)?,
@@ -240,21 +246,21 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
             Reply::default()
         }
     };
-    // A code that was accepted isn't again because somebody writes the same key once more.
+    // Rewriting the same key must not make used codes valid again.
     let before = find(request)?.filter(|before| before.has_codes_of(&key));
     key.used = before.map_or_else(Vec::new, |before| before.used);
     request.put(request.segment("name"), &key)?;
     Ok(reply)
 }
 
-/// A key of another service, which people copy with spaces and in any case.
+/// Decodes an imported base32 key, ignoring whitespace, padding and case.
 fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, Refusal> {
     let wrong = |problem| Refusal::argument(field.name, problem);
-    let secret = secret.ok_or_else(|| wrong("the key is needed, unless it is made here"))?;
+    let secret = secret.ok_or_else(|| wrong("a key is required unless generate is true"))?;
     let is_part = |letter: &char| !letter.is_whitespace() && *letter != '=';
     let text = secret.expose().chars().filter(is_part);
     let text = Zeroizing::new(text.collect::<String>().to_uppercase());
-    // Some services draw letters, and not bytes: what is left over says nothing.
+    // Some services generate random letters rather than bytes, so ignore the trailing bits.
     let mut base32 = BASE32_NOPAD.specification();
     base32.check_trailing_bits = false;
     let bytes = base32
@@ -264,15 +270,15 @@ fn decode(secret: Option<Secret<String>>, field: &Field) -> Result<SecretBytes, 
     let bytes = bytes.map(SecretBytes::new);
     match bytes {
         Some(bytes) if (1..=TOTP_KEY_BYTES_MAX).contains(&bytes.expose().len()) => Ok(bytes),
-        _ => Err(wrong("the key is no base32 text of a key")),
+        _ => Err(wrong("the key is not valid base32, or has an invalid length")),
     }
 }
 
-/// Draws the key, and shows it if it is to be shown.
+/// Generates the secret, and returns its URL and QR code if `exported` is true.
 fn make(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, Refusal> {
     for (field, text) in [(ISSUER, &key.issuer), (ACCOUNT_NAME, &key.account)] {
         if text.is_empty() {
-            let problem = "a key that is made here needs it";
+            let problem = "is required when generate is true";
             return Err(Refusal::argument(field.name, problem));
         }
     }
@@ -280,7 +286,7 @@ fn make(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, Refusal> {
     let bytes = request.number(&KEY_SIZE)?.unwrap_or(20);
     let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
     if !(1..=TOTP_KEY_BYTES_MAX).contains(&bytes) {
-        let problem = format!("1 to {TOTP_KEY_BYTES_MAX} bytes");
+        let problem = format!("must be 1 to {TOTP_KEY_BYTES_MAX} bytes");
         return Err(Refusal::argument(KEY_SIZE.name, problem));
     }
     let pixels = request.number(&QR_SIZE)?.unwrap_or(200);
@@ -288,7 +294,7 @@ fn make(request: &mut Request<'_>, key: &mut Key) -> Result<Reply, Refusal> {
         .ok()
         .filter(|pixels| *pixels <= TOTP_PICTURE_PIXELS_MAX);
     let wrong_size = |problem: String| Refusal::argument(QR_SIZE.name, problem);
-    let pixels = pixels.ok_or_else(|| wrong_size(format!("at most {TOTP_PICTURE_PIXELS_MAX}")))?;
+    let pixels = pixels.ok_or_else(|| wrong_size(format!("must be at most {TOTP_PICTURE_PIXELS_MAX}")))?;
     let mut secret = vec![0; bytes];
     request.random.fill(&mut secret);
     key.secret = SecretBytes::new(secret);

@@ -1,5 +1,5 @@
-//! totp: passwords that are good for half a minute, as RFC 6238 has them. It makes codes of other services' keys, and
-//! checks those of its own, each once.
+//! The TOTP secrets engine (RFC 6238). It generates codes from other services' keys, and validates
+//! codes for its own keys, accepting each code once.
 
 mod code;
 mod key;
@@ -20,20 +20,21 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Secrets,
     version: None,
     built_in: false,
-    help: "Makes time-based one-time passwords for accounts elsewhere, and is the other side, too: it makes keys for \
-           authenticator apps, and checks their codes. A code is accepted once.",
+    help: "Generates time-based one-time passwords (TOTP) for accounts at other services. It \
+         can also act as a provider, by generating keys for authenticator apps and \
+         validating their codes. Each code is accepted only once.",
     endpoints: &[
         Endpoint::new(
             Verb::List,
             "keys",
             key::list,
-            "Lists the names of all keys.",
+            "List all keys.",
         ),
         Endpoint::new(
             Verb::Read,
             "keys/{name}",
             key::read,
-            "Reads what there is to know of a key, but for the key itself.",
+            "Read a key's settings, without its secret.",
         ),
         Endpoint {
             fields: &key::FIELDS,
@@ -41,15 +42,15 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "keys/{name}",
                 key::write,
-                "Makes a key, or takes one from elsewhere. One of this name is replaced.",
+                "Generate or import a key, replacing any key with this name.",
             )
         },
-        Endpoint::new(Verb::Delete, "keys/{name}", key::delete, "Deletes a key."),
+        Endpoint::new(Verb::Delete, "keys/{name}", key::delete, "Delete a key."),
         Endpoint::new(
             Verb::Read,
             "code/{name}",
             code::read,
-            "Gives the code of this moment.",
+            "Generate the current code.",
         ),
         Endpoint {
             fields: &code::FIELDS,
@@ -57,7 +58,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "code/{name}",
                 code::check,
-                "Says whether a code is valid. One that was is refused from then on.",
+                "Validate a code. A valid code cannot be used again.",
             )
         },
     ],

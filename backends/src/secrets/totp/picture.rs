@@ -1,27 +1,27 @@
-//! The picture of a key's URL, for the cameras of authenticator apps.
+//! Renders a key's URL as a QR code for authenticator apps.
 
 use qrcodegen::{QrCode, QrCodeEcc};
 use zeroize::Zeroizing;
 
-/// Light modules around the code, so that cameras find it.
+/// The width of the quiet zone around the code, in modules.
 const MARGIN: u32 = 4;
 
-/// A square PNG with this many pixels a side.
+/// Renders `text` as a square PNG with the given side length.
 pub(super) fn draw(text: &str, pixels: u32) -> Result<Zeroizing<Vec<u8>>, String> {
     let code = QrCode::encode_text(text, QrCodeEcc::Medium);
     let code =
-        code.map_err(|_| "the key has too long a URL for a picture: 0 makes none".to_owned())?;
+        code.map_err(|_| "the key's URL is too long for a QR code; use 0 to omit the QR code".to_owned())?;
     let modules = u32::try_from(code.size()).unwrap_or(u32::MAX);
-    // In a small picture the code matters more than its margin.
+    // In a small image, give up the quiet zone so that the code fits.
     let scale = match pixels / modules.saturating_add(2 * MARGIN) {
         0 => pixels / modules,
         scale => scale,
     };
     if scale == 0 {
-        return Err(format!("the picture needs {modules} pixels at least"));
+        return Err(format!("must be at least {modules} pixels for this QR code"));
     }
     let begin = (pixels - scale * modules) / 2;
-    // The module that a pixel lies in; what lies in none is light.
+    // Maps a pixel to its module. Pixels outside the code are light.
     let module = |at: u32| {
         let at = at.checked_sub(begin).map_or(modules, |at| at / scale);
         i32::try_from(at).unwrap_or(i32::MAX)
@@ -43,7 +43,7 @@ pub(super) fn draw(text: &str, pixels: u32) -> Result<Zeroizing<Vec<u8>>, String
         writer.write_image_data(&bits)?;
         writer.finish()
     });
-    written.map_err(|_| "the picture can't be drawn".to_owned())?;
+    written.map_err(|_| "failed to encode the QR code as PNG".to_owned())?;
     Ok(file)
 }
 
@@ -53,7 +53,7 @@ mod tests {
 
     use super::*;
 
-    /// Reads the modules back, as a camera sees them.
+    /// Decodes the PNG and samples the center of each module.
     fn seen(file: &[u8], pixels: u32, scale: u32, begin: u32, modules: u32) -> Vec<bool> {
         let mut reader = png::Decoder::new(Cursor::new(file)).read_info().unwrap();
         let mut bits = vec![0; reader.output_buffer_size().unwrap()];

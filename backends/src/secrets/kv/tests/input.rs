@@ -1,4 +1,4 @@
-//! What is no path, no data, or not the caller's to use.
+//! Tests of invalid paths, invalid data and denied requests.
 
 use tenure_core::{
     mount::{self, ManageMounts},
@@ -34,7 +34,7 @@ fn bad_paths_are_refused() {
         assert_eq!(reason(world.delete(path)), "INVALID_ARGUMENT", "{path:?}");
     }
     assert_eq!(reason(world.list("kv//")), "INVALID_ARGUMENT");
-    // Other spellings are other names.
+    // Paths are case-sensitive and are not percent-decoded here.
     for path in ["KV/a", "kv2/a", "%6bv/a"] {
         assert_eq!(reason(world.read(path)), "MOUNT_NOT_FOUND", "{path}");
     }
@@ -77,7 +77,7 @@ fn bad_data_is_refused() {
         reason(world.ask("kv/a", TestRequest::Write(huge.as_bytes()))),
         "TOO_LARGE"
     );
-    // Brackets in texts are no depth.
+    // Brackets inside strings do not count towards the depth.
     let text = format!(r#"{{"k":"\"{}"}}"#, "[".repeat(1_000));
     world
         .ask("kv/a", TestRequest::Write(text.as_bytes()))
@@ -132,8 +132,8 @@ fn what_no_policy_grants_is_denied_whether_it_is_there_or_not() {
     }
 }
 
-/// What one reader of JSON takes and another refuses is never acted on: the rules of policies
-/// would not see it.
+/// Data that only some JSON parsers accept is rejected, because policy constraints could not check
+/// it.
 #[test]
 fn data_that_policies_can_not_read_is_refused() {
     let mut world = TestCluster::with_kv(6, 1);
@@ -160,8 +160,8 @@ fn data_that_policies_can_not_read_is_refused() {
     assert!(!world.exists("kv/a"));
 }
 
-/// Who may only create has to pass the rule's parameters too, and passes with them: what a write
-/// is called is found out whatever the rule says of parameters.
+/// A caller with only `create` can write a new secret if it satisfies the parameter constraints.
+/// The choice between create and update does not depend on those constraints.
 #[test]
 fn a_new_secret_with_the_required_parameters_is_created() {
     let mut world = TestCluster::with_kv(7, 1);
@@ -178,8 +178,9 @@ fn a_new_secret_with_the_required_parameters_is_created() {
     assert_eq!(write("kv/b", br#"{"owner":"x"}"#), "PERMISSION_DENIED");
 }
 
-/// A name that the JSON library gives a meaning of its own has none here: policies and bounds see
-/// what is stored. Of equal names each value is judged, and whole numbers digit by digit.
+/// The private marker keys of `serde_json` have no special meaning, so policies and limits see
+/// exactly what is stored. Every value of a duplicate key is checked, and integers are compared
+/// exactly.
 #[test]
 fn policies_see_what_is_stored() {
     let mut world = TestCluster::with_kv(8, 1);
@@ -223,8 +224,8 @@ fn policies_see_what_is_stored() {
     );
 }
 
-/// An option of kv is denied however it is written, and allowed as it is written: as with Vault and OpenBao, but
-/// that they let another spelling of a denied value pass.
+/// A denied value is denied in any spelling, and an allowed value is allowed only as spelled. Vault
+/// and OpenBao do the same, except that they accept other spellings of a denied value.
 #[test]
 fn rules_see_through_the_spellings_of_options() {
     let mut world = TestCluster::with_kv(13, 2);
@@ -274,7 +275,7 @@ fn rules_see_through_the_spellings_of_options() {
     }
 }
 
-/// Texts within texts are read by nobody: neither a bomb nor an endless nesting.
+/// JSON inside a string is never parsed, so it cannot bypass the size and depth limits.
 #[test]
 fn texts_within_texts_are_not_read() {
     let mut world = TestCluster::with_kv(9, 2);
@@ -315,7 +316,7 @@ fn texts_within_texts_are_not_read() {
     }
 }
 
-/// However they are written, versions are as many as a secret may have.
+/// The limit on the number of versions applies to both the list and the string form.
 #[test]
 fn versions_are_bounded() {
     let mut world = TestCluster::with_kv(10, 2);
@@ -341,7 +342,8 @@ fn versions_are_bounded() {
     }
 }
 
-/// A name is bounded by itself, so that no upgrade, move or verb hides what is there.
+/// The length limit applies only to the secret's name, so no upgrade, remount or endpoint prefix
+/// makes a secret unreachable.
 #[test]
 fn a_name_that_could_be_written_can_be_reached_for_good() {
     let mut world = TestCluster::with_kv(11, 1);
@@ -385,8 +387,8 @@ fn a_name_that_could_be_written_can_be_reached_for_good() {
     }
 }
 
-/// As RFC 7396 has it: `null` takes a field back to what it is when nothing was said. In a write it does so,
-/// too, but for a duration, which it leaves as it is: as with Vault and OpenBao.
+/// In a patch, `null` resets a field to its default, as in RFC 7396. In a write it does too, except
+/// for a duration, which is unchanged. Vault and OpenBao behave the same.
 #[test]
 fn null_in_metadata_takes_a_field_back() {
     let mut world = TestCluster::with_kv(12, 2);

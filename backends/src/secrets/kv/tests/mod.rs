@@ -1,4 +1,4 @@
-//! kv, row by row, and a random walk of version 2 compared with a naive model.
+//! Tests of kv, including a model-based test of version 2.
 
 mod input;
 mod model;

@@ -1,4 +1,4 @@
-//! kv version 2 compared with a model that keeps everything in plain maps.
+//! Compares kv version 2 with a simple model that stores everything in maps.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ enum Step {
     Pass(u8),
 }
 
-/// A version: its data, if it was not destroyed, and whether it is deleted.
+/// A version's data, unless it was destroyed, and whether it is deleted.
 type Version = (Option<u64>, bool);
 
 #[derive(Default)]
@@ -152,7 +152,7 @@ fn compare(world: &mut TestCluster, model: &BTreeMap<usize, Secret>) {
             Some(secret) => assert_eq!(metadata.unwrap()["current_version"], json!(secret.current)),
         }
     }
-    // On disk is what the model knows, and nothing else.
+    // The store contains exactly the rows that the model expects.
     let versions = model.values().flat_map(|secret| secret.versions.values());
     let kept = versions.filter(|version| version.0.is_some()).count();
     assert_eq!(world.rows::<KvVersions>().len(), kept);
@@ -163,8 +163,8 @@ fn compare(world: &mut TestCluster, model: &BTreeMap<usize, Secret>) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(160))]
 
-    /// Planted bugs: `undelete` brings a destroyed version back; `cas` of a deleted secret is
-    /// compared with 0; pruning forgets the data of a version on disk. All caught.
+    /// Detects bugs such as undeleting a destroyed version, comparing `cas` of a deleted secret
+    /// with 0, and leaving a pruned version's data in the store.
     #[test]
     fn kv_2_does_what_the_model_does(seed in any::<u64>(), steps in prop::collection::vec(step(), 1..30)) {
         let mut world = TestCluster::with_kv(seed, 2);

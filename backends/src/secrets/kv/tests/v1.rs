@@ -1,4 +1,4 @@
-//! kv version 1, row by row.
+//! Tests of kv version 1.
 
 use tenure_core::state::{SecretNames, Secrets};
 
@@ -7,7 +7,7 @@ use crate::testing::*;
 #[test]
 fn a_value_is_replaced_whole_and_given_back_as_it_was_written() {
     let mut world = TestCluster::with_kv(1, 1);
-    // Digits, order and equal names stay as they are.
+    // Digits, key order and duplicate keys are preserved.
     let text = br#"{"z": 123456789012345678901234567890, "a":[1,2.50,{"b":null}],"z":1e99}"#;
     world.ask("kv/a", TestRequest::Write(text)).unwrap();
     let reply = world.ask("kv/a", TestRequest::Read(b"")).unwrap();
@@ -57,7 +57,7 @@ fn a_scan_shows_the_secrets_of_all_levels() {
         let asked = world.ask("kv", TestRequest::Scan(token, 2));
         assert_eq!(reason(asked), "INVALID_ARGUMENT");
     }
-    // Who may list one level may not see all of them.
+    // `list` and `scan` are separate capabilities.
     let rules = r#"path "kv/*" { capabilities = ["list"] }
         path "kv/c" { capabilities = ["scan"] }"#;
     world.write_policy("maker", rules);
@@ -123,7 +123,7 @@ fn create_and_update_are_told_apart() {
     assert!(world.exists("kv/a") && !world.exists("kv/b"));
 }
 
-/// Planted bug: what kv 1 wrote isn't taken over by the first change. Caught.
+/// The first change after an upgrade must migrate the version 1 value.
 #[test]
 fn an_upgrade_keeps_what_is_there_as_version_1() {
     let mut world = TestCluster::with_kv(7, 1);
@@ -155,7 +155,7 @@ fn an_upgrade_keeps_what_is_there_as_version_1() {
         world.read("kv/data/c").unwrap()["metadata"]["destroyed"],
         json!(true)
     );
-    // Nothing of version 1 is left of what was changed.
+    // No version 1 rows remain for the modified secrets.
     assert!(world.rows::<Secrets>().is_empty());
     world.delete("kv/metadata/a/b").unwrap();
     world.delete("kv/metadata/c").unwrap();

@@ -1,4 +1,4 @@
-//! kv version 2, row by row.
+//! Tests of kv version 2.
 
 use tenure_core::state::{KvMetadatas, KvVersions, SecretNames};
 
@@ -118,7 +118,7 @@ fn what_is_deleted_is_not_shown_and_comes_back() {
         .write("kv/delete/a", json!({"versions": ["1", 7]}))
         .unwrap();
     assert_eq!(world.read("kv/data/a").unwrap()["data"], Value::Null);
-    // The next write counts on.
+    // The next write continues the version numbering.
     assert_eq!(put(&mut world, "a", json!({}))["version"], json!(2));
     for part in ["delete", "undelete", "destroy"] {
         world
@@ -129,7 +129,7 @@ fn what_is_deleted_is_not_shown_and_comes_back() {
     }
 }
 
-/// Planted bug: destroying leaves the version's data on disk. Caught.
+/// Destroying a version must remove its data from the store.
 #[test]
 fn destroying_is_for_good() {
     let mut world = world(5);
@@ -193,7 +193,7 @@ fn paths_of_kv_2() {
     assert!(world.exists("kv/data/c") && world.exists("kv/config") && !world.exists("kv/data/d"));
 }
 
-/// Planted bug: the oldest version is kept one write too long. Caught.
+/// The oldest version must be pruned by the write that exceeds the limit.
 #[test]
 fn as_many_versions_are_kept_as_configured() {
     let mut world = world(8);
@@ -273,7 +273,7 @@ fn custom_metadata_is_kept_and_patched() {
     assert_eq!(shown["custom_metadata"], json!({"n": "1.50", "t": "1"}));
 }
 
-/// Whoever asks for a comparison and has nothing to compare with must not overwrite anything.
+/// An empty `cas` value means 0, so it must not overwrite an existing secret.
 #[test]
 fn a_comparison_with_nothing_is_one_with_no_version() {
     let mut world = world(13);
@@ -289,15 +289,15 @@ fn a_comparison_with_nothing_is_one_with_no_version() {
         assert_eq!(reason(world.patch(&path, body)), "CAS_MISMATCH");
         assert_eq!(world.read(&path).unwrap()["data"]["by"], json!("first"));
     }
-    // No options at all ask for no comparison.
+    // Empty options request no check-and-set.
     for options in [json!(null), json!({})] {
         let body = json!({"data": {"by": "third"}, "options": options});
         world.write("kv/data/a", body).unwrap();
     }
 }
 
-/// How many are kept of 13 versions, as Vault and OpenBao have it for the same settings of mount and secret; 0
-/// says nothing.
+/// Checks how many of 13 versions are kept for each combination of mount and secret settings, where
+/// 0 means unset. The results match Vault and OpenBao.
 #[test]
 fn of_two_numbers_of_versions_the_greater_one_holds() {
     let mut world = world(14);
@@ -352,7 +352,7 @@ fn changes_of_metadata_are_compared_with_its_version() {
         json!({"max_versions": 4, "metadata_cas": 1}),
     );
     assert_eq!(reason(patched), "OK");
-    // What is written to the secret itself doesn't count.
+    // Writing the secret's data does not change the metadata version.
     put(&mut world, "a", json!({}));
     assert_eq!(version(&mut world), json!(2));
     let lifted = json!({"metadata_cas_required": false});
@@ -364,7 +364,7 @@ fn changes_of_metadata_are_compared_with_its_version() {
     );
 }
 
-/// A mount says so by a time below zero.
+/// A negative `delete_version_after` on the mount disables automatic deletion.
 #[test]
 fn a_mount_may_keep_its_versions_whatever_their_secrets_say() {
     let mut world = world(16);
@@ -411,7 +411,7 @@ fn a_patch_merges() {
     assert_eq!(reason(stale), "CAS_MISMATCH");
 }
 
-/// Planted bug: a version is shown until a clean-up would come. Caught.
+/// A version becomes unreadable at its deletion time, without waiting for a cleanup.
 #[test]
 fn versions_end_by_themselves() {
     let mut world = world(11);
@@ -429,7 +429,7 @@ fn versions_end_by_themselves() {
         time(put(&mut world, "a", json!({}))),
         "2023-11-14T22:13:22Z"
     );
-    // The mount's is the longest.
+    // The mount's setting caps the secret's.
     assert_eq!(
         time(put(&mut world, "b", json!({}))),
         "2023-11-14T22:13:30Z"

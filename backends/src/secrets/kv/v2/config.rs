@@ -1,4 +1,4 @@
-//! `config`: what holds for all secrets of a mount.
+//! The `config` endpoint: settings for all secrets of a mount.
 
 use serde_json::json;
 use tenure_core::{refusal::Refusal, state::KvConfigs};
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{backend::Reply, json::go_duration, request::Request};
 
-/// How clients read and write that no version is deleted by its age: a negative time.
+/// The `delete_version_after` value that represents disabled automatic deletion.
 const KEEPS: &str = "-1s";
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {

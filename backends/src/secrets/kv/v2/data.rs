@@ -1,4 +1,5 @@
-//! `data/` and `subkeys/`: reading, writing, patching, soft deletion of the latest version.
+//! The `data/` and `subkeys/` endpoints: read, write, patch, and soft deletion of the latest
+//! version.
 
 use tenure_core::{
     refusal::Refusal,
@@ -21,21 +22,22 @@ use crate::{
     unsupported,
 };
 
-/// In `options`: the version that a write must follow; 0: none, which is also what `null` asks for.
+/// The `cas` option: the version that must be current. 0 and `null` require that there is no
+/// version.
 const CAS: Field = Field::new("cas", FieldKind::Number, "");
 
-/// Another version is the latest.
+/// The `cas` option does not match the current version.
 const MISMATCH: Refusal = Refusal::new(
     ErrorKind::FailedPrecondition,
     "CAS_MISMATCH",
     "check-and-set parameter did not match the current version",
 );
 
-/// The write names no version.
+/// The `cas` option is required but missing.
 const REQUIRED: Refusal = Refusal::new(
     ErrorKind::FailedPrecondition,
     "CAS_REQUIRED",
-    "this secret is written with the check-and-set parameter only",
+    "check-and-set parameter required for this call",
 );
 
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
@@ -47,14 +49,14 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 
 pub(super) fn subkeys(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let version = request.number(&VERSION)?.unwrap_or(0);
-    // 0, as not given: all of them.
+    // A depth of 0 means unlimited.
     let depth = request.number(&DEPTH)?.filter(|depth| *depth > 0);
     show(request, "subkeys", version, |text| {
         json::subkeys(text, depth.unwrap_or(u64::MAX))
     })
 }
 
-/// A version, with its metadata. One that is deleted shows that alone.
+/// Returns a version and its metadata. For a deleted version, returns only the metadata.
 fn show(
     scope: &Scope<'_>,
     name: &str,
@@ -77,7 +79,7 @@ fn show(
     };
     let shown = shown(text(&data)?)?;
     let metadata = metadata.to_string();
-    // In one piece: what grows leaves copies behind.
+    // Allocate once, because reallocation would leave copies of the secret in memory.
     let parts = ["{\"", name, "\":", &shown, ",\"metadata\":", &metadata, "}"];
     Ok(Reply::json(parts.concat()))
 }
@@ -159,24 +161,24 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-/// What was stored was checked before.
+/// Returns stored data as a string. It was validated when it was written.
 fn text(data: &Secret<Vec<u8>>) -> Result<&str, Refusal> {
     std::str::from_utf8(data.expose())
-        .map_err(|_| Refusal::argument("data", "what is stored isn't text"))
+        .map_err(|_| Refusal::argument("data", "the stored data is not valid UTF-8"))
 }
 
 fn cas(request: &Request<'_>) -> Result<Option<u64>, Refusal> {
     let options = request.object(&OPTIONS)?.and_then(json::inner_object);
     let cas = options.and_then(|options| options.get(CAS.name).copied());
     if cas.is_some_and(is_negative) {
-        // No version has such a number.
+        // No version has a negative number.
         return Err(MISMATCH);
     }
     cas.map(|cas| CAS.number(cas)).transpose()
 }
 
-/// After which time a new version is deleted: the secret's own wish, within the mount's, unless the mount
-/// keeps them all.
+/// Returns the time after which a new version is deleted: the shorter of the secret's and the
+/// mount's setting, unless the mount disables deletion.
 fn delete_after(config: &KvConfigRecord, own: Option<Ttl>) -> Option<Ttl> {
     match (config.delete_after, own) {
         _ if config.keeps_versions => None,
@@ -185,8 +187,8 @@ fn delete_after(config: &KvConfigRecord, own: Option<Ttl>) -> Option<Ttl> {
     }
 }
 
-/// Forgets the versions that are too many, and says which. Mount and secret may both say how many are
-/// kept: the greater number holds.
+/// Removes the versions beyond `max_versions` from the metadata and returns their numbers. If both
+/// the mount and the secret set a limit, the greater applies.
 fn prune(secret: &mut VersionedSecret, config: &KvConfigRecord) -> Vec<u64> {
     let record = &mut secret.record;
     let kept = record.max_versions.max(config.max_versions);

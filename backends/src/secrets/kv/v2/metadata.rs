@@ -1,4 +1,4 @@
-//! `metadata/`: what is known of a secret, and what of it the caller decides.
+//! The `metadata/` endpoints: a secret's version history and settings.
 
 use std::collections::BTreeMap;
 
@@ -16,21 +16,21 @@ use crate::{
     request::Request,
 };
 
-/// Another version of the metadata is current.
+/// `metadata_cas` does not match the current metadata version.
 const MISMATCH: Refusal = Refusal::new(
     ErrorKind::FailedPrecondition,
     "CAS_MISMATCH",
     "metadata check-and-set parameter does not match the current version",
 );
 
-/// The change names no version.
+/// `metadata_cas` is required but missing.
 const REQUIRED: Refusal = Refusal::new(
     ErrorKind::FailedPrecondition,
     "CAS_REQUIRED",
     "metadata check-and-set parameter required for this call",
 );
 
-/// The metadata as clients see it.
+/// Returns a secret's metadata.
 pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let secret = VersionedSecret::load(request)?.ok_or(NOT_FOUND)?;
     let record = &secret.record;
@@ -63,7 +63,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         let entry = |(key, value): (_, Option<String>)| Some((key, value?));
         let entries: Option<Vec<_>> = entries.into_iter().map(entry).collect();
         let entries =
-            entries.ok_or_else(|| Refusal::argument(CUSTOM_METADATA.name, "values are texts"))?;
+            entries.ok_or_else(|| Refusal::argument(CUSTOM_METADATA.name, "values must be strings"))?;
         secret.record.custom = custom(entries)?;
     }
     store(request, secret)
@@ -72,7 +72,7 @@ pub(super) fn write(request: &mut Request<'_>) -> Result<Reply, Refusal> {
 pub(super) fn patch(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let mut secret = VersionedSecret::load(request)?.ok_or(NOT_FOUND)?;
     check_cas(request, &secret)?;
-    // A `null` takes a field back; `set` does that for the others.
+    // `null` resets a field. `apply_settings` handles that for the other fields.
     if request.is_null(&DELETE_VERSION_AFTER) {
         secret.record.delete_after = None;
     }
@@ -103,7 +103,7 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::default())
 }
 
-/// Whether the change follows the metadata that it means to.
+/// Checks `metadata_cas` against the current metadata version.
 fn check_cas(request: &Request<'_>, secret: &VersionedSecret) -> Result<(), Refusal> {
     let record = &secret.record;
     match request.number(&METADATA_CAS)? {
@@ -115,7 +115,7 @@ fn check_cas(request: &Request<'_>, secret: &VersionedSecret) -> Result<(), Refu
     }
 }
 
-/// Sets the fields that are given, but for the caller's own.
+/// Applies the request's fields, except `custom_metadata`.
 fn set(request: &Request<'_>, secret: &mut VersionedSecret) -> Result<(), Refusal> {
     let record = &mut secret.record;
     if let Some(max) = max_versions(request)? {

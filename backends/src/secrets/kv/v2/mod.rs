@@ -1,8 +1,8 @@
-//! kv version 2: versions of a secret, and what is known of them. It never shows the data of a
-//! version that is deleted, and keeps none of one that is destroyed or pruned.
+//! kv version 2: versioned secrets with metadata. The data of a deleted version is never returned,
+//! and that of a destroyed or pruned version is removed.
 //!
-//! What kv version 1 held before an upgrade is version 1 of each secret; it stays where it is
-//! until the secret is changed.
+//! After an upgrade from kv version 1, each existing value is version 1 of its secret. It stays in
+//! its original row until the secret is modified.
 
 mod config;
 mod data;
@@ -34,14 +34,14 @@ pub static V2: Backend = Backend {
     kind: Kind::Secrets,
     version: Some(2),
     built_in: false,
-    help: "Keeps secrets that are written to it, with their versions: each write adds one. Deleted versions \
-           can be brought back, destroyed ones can't.",
+    help: "Stores secrets with their version history. Each write adds a version. Deleted \
+         versions can be restored; destroyed versions cannot.",
     endpoints: &[
         Endpoint::new(
             Verb::Read,
             "config",
             config::read,
-            "Reads what holds for all secrets.",
+            "Read the mount-wide settings.",
         ),
         Endpoint {
             fields: &[
@@ -54,7 +54,7 @@ pub static V2: Backend = Backend {
                 Verb::Write,
                 "config",
                 config::write,
-                "Sets what holds for all secrets.",
+                "Configure the mount-wide settings.",
             )
         },
         Endpoint {
@@ -63,7 +63,7 @@ pub static V2: Backend = Backend {
                 Verb::Read,
                 "data/{path...}",
                 data::read,
-                "Reads a version, the latest by default.",
+                "Read a version of a secret, by default the latest.",
             )
         },
         Endpoint {
@@ -73,7 +73,7 @@ pub static V2: Backend = Backend {
                 Verb::Write,
                 "data/{path...}",
                 data::write,
-                "Writes a new version.",
+                "Write a new version of a secret.",
             )
         },
         Endpoint {
@@ -82,14 +82,15 @@ pub static V2: Backend = Backend {
                 Verb::Patch,
                 "data/{path...}",
                 data::patch,
-                "Writes a new version that is the latest one with these changes; null takes a field away.",
+                "Write a new version by merging changes into the latest version. A null \
+                 value removes a field.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "data/{path...}",
             data::delete,
-            "Deletes the latest version.",
+            "Soft-delete the latest version.",
         ),
         Endpoint {
             fields: &[VERSION, DEPTH],
@@ -97,7 +98,7 @@ pub static V2: Backend = Backend {
                 Verb::Read,
                 "subkeys/{path...}",
                 data::subkeys,
-                "Reads the names of a version's fields, without their values.",
+                "Read the keys of a version, without their values.",
             )
         },
         Endpoint {
@@ -106,7 +107,7 @@ pub static V2: Backend = Backend {
                 Verb::Write,
                 "delete/{path...}",
                 versions::delete,
-                "Deletes versions.",
+                "Soft-delete versions.",
             )
         },
         Endpoint {
@@ -115,7 +116,7 @@ pub static V2: Backend = Backend {
                 Verb::Write,
                 "undelete/{path...}",
                 versions::undelete,
-                "Brings deleted versions back.",
+                "Restore deleted versions.",
             )
         },
         Endpoint {
@@ -124,14 +125,14 @@ pub static V2: Backend = Backend {
                 Verb::Write,
                 "destroy/{path...}",
                 versions::destroy,
-                "Destroys versions for good.",
+                "Permanently destroy versions.",
             )
         },
         Endpoint::new(
             Verb::Read,
             "metadata/{path...}",
             metadata::read,
-            "Reads what is known of a secret and its versions.",
+            "Read the metadata of a secret and its versions.",
         ),
         Endpoint {
             fields: METADATA,
@@ -140,7 +141,8 @@ pub static V2: Backend = Backend {
                 Verb::Write,
                 "metadata/{path...}",
                 metadata::write,
-                "Sets what holds for a secret, which need not have a version yet.",
+                "Create or update a secret's metadata. The secret does not need to have a \
+                 version yet.",
             )
         },
         Endpoint {
@@ -149,82 +151,85 @@ pub static V2: Backend = Backend {
                 Verb::Patch,
                 "metadata/{path...}",
                 metadata::patch,
-                "Changes what holds for a secret; null takes a field back.",
+                "Patch a secret's metadata. A null value resets a field.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "metadata/{path...}",
             metadata::delete,
-            "Deletes a secret with all its versions, for good.",
+            "Permanently delete a secret and all of its versions.",
         ),
         Endpoint::new(
             Verb::List,
             "metadata/{path...}",
             list,
-            "Lists the names in a folder; folders end in \"/\".",
+            "List the names under a prefix. Prefixes end in \"/\".",
         ),
         Endpoint::new(
             Verb::Scan,
             "metadata/{path...}",
             scan,
-            "Lists the paths of all secrets below a folder.",
+            "List the paths of all secrets under a prefix, recursively.",
         ),
     ],
     no_such_path: Refusal::new(
         ErrorKind::NotFound,
         "NOT_A_VERSIONED_PATH",
-        "kv version 2 has no such path: it begins with data/, metadata/, subkeys/, delete/, undelete/, \
-         destroy/ or config",
+        "invalid path for kv version 2: it must start with data/, metadata/, subkeys/, \
+         delete/, undelete/, destroy/ or config",
     ),
     logins: None,
     periodic: None,
 };
 
-const VERSION: Field = Field::new("version", Number, "The version to read; 0: the latest.");
-const DATA: Field = Field::new("data", Object, "The fields of the secret.")
+const VERSION: Field = Field::new("version", Number, "Version to read, or 0 for the latest.");
+const DATA: Field = Field::new("data", Object, "Fields of the secret.")
     .required()
     .secret();
 const OPTIONS: Field = Field::new(
     "options",
     Object,
-    "\"cas\": the version that is the latest before this write, or else it fails; 0: there is none.",
+    "Write options. If \"cas\" is set, the write succeeds only if it equals the current \
+     version; 0 requires that the secret has no version yet.",
 );
-const DEPTH: Field = Field::new("depth", Number, "Levels of names to show; 0: all.");
-const VERSIONS: Field = Field::new("versions", Numbers, "The numbers of the versions.").required();
+const DEPTH: Field = Field::new("depth", Number, "Number of nesting levels to return, or 0 for all.");
+const VERSIONS: Field = Field::new("versions", Numbers, "Version numbers.").required();
 const MAX_VERSIONS: Field = Field::new(
     "max_versions",
     Number,
-    "How many versions of a secret are kept; 0: 10. The greater number of mount and secret holds.",
+    "Number of versions to keep per secret. If both the mount and the secret set it, the \
+     greater value applies. If both are 0, 10 versions are kept.",
 );
 const CAS_REQUIRED: Field = Field::new(
     "cas_required",
     Bool,
-    "Whether each write must name the version before it.",
+    "Whether every write must set the cas option.",
 );
 const DELETE_VERSION_AFTER: Field = Field::new(
     "delete_version_after",
     Duration,
-    "How long after its creation a version is deleted; 0: never. The shorter time of mount and secret holds. \
-     A time below zero on the mount keeps all versions.",
+    "Time after its creation at which a version is deleted, or 0 for never. If both the \
+     mount and the secret set it, the shorter time applies. A negative value on the mount \
+     disables automatic deletion.",
 );
 const METADATA_CAS: Field = Field::new(
     "metadata_cas",
     Number,
-    "The version of the metadata that this write follows, or else it fails.",
+    "Expected metadata version. The write fails if it differs from the current one.",
 );
 const METADATA_CAS_REQUIRED: Field = Field::new(
     "metadata_cas_required",
     Bool,
-    "Whether each write of metadata must name the version before it.",
+    "Whether every metadata write must set metadata_cas.",
 );
 const CUSTOM_METADATA: Field = Field::new(
     "custom_metadata",
     Map,
-    "Texts of your own about the secret. Those who may read metadata see them.",
+    "Custom key-value metadata for the secret. Anyone who can read the metadata can see it.",
 );
 
-/// What a caller decides about a secret.
+/// The writable metadata fields.
 const METADATA: &[Field] = &[
     MAX_VERSIONS,
     CAS_REQUIRED,
@@ -234,18 +239,18 @@ const METADATA: &[Field] = &[
     CUSTOM_METADATA,
 ];
 
-/// Whether a write changes a secret that is there.
+/// Returns whether the secret exists, which makes a write an update.
 fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
     Ok(VersionedSecret::load(scope)?.is_some())
 }
 
-/// What the mount is configured to.
+/// Returns the mount's configuration.
 fn stored_config(scope: &Scope<'_>) -> Result<KvConfigRecord, Refusal> {
     let row = scope.context.view.get::<KvConfigs>(&scope.mount.id)?;
     Ok(row.map(|row| row.value).unwrap_or_default())
 }
 
-/// How many versions are to be kept, if that is said; inner `None`: as if nothing were.
+/// Returns the `max_versions` field, if present. `Some(None)` resets it.
 fn max_versions(request: &Request<'_>) -> Result<Option<Option<u32>>, Refusal> {
     let Some(max) = request.number(&MAX_VERSIONS)? else {
         return Ok(None);
@@ -254,7 +259,7 @@ fn max_versions(request: &Request<'_>) -> Result<Option<Option<u32>>, Refusal> {
         Ok(0) => Ok(Some(None)),
         Ok(max) if max <= KV_VERSIONS_MAX => Ok(Some(Some(max))),
         _ => {
-            let problem = format!("at most {KV_VERSIONS_MAX}");
+            let problem = format!("must be at most {KV_VERSIONS_MAX}");
             Err(Refusal::argument(MAX_VERSIONS.name, problem))
         }
     }

@@ -1,5 +1,4 @@
-//! A secret as its metadata has it, with its versions: it is read, changed and written back. It decides
-//! nothing about what may be shown.
+//! Loads and stores a versioned secret's metadata. Callers decide which versions may be returned.
 
 use serde_json::{Map, Value, json};
 use tenure_core::{
@@ -15,25 +14,25 @@ use tenure_core::{
 use super::place;
 use crate::{json::time, request::Scope};
 
-/// A secret without the data of its versions.
+/// A secret's metadata, without the data of its versions.
 pub(super) struct VersionedSecret {
     pub(super) key: SecretKey,
     pub(super) record: KvMetadataRecord,
     from: From,
 }
 
-/// Where it comes from.
+/// Where the secret is currently stored.
 enum From {
-    /// It isn't stored yet.
+    /// The secret is not stored yet.
     Nowhere,
-    /// kv version 1 wrote it.
+    /// In a row that kv version 1 wrote.
     Version1,
-    /// Its own row, of this create revision.
+    /// In a metadata row with this create revision.
     Row(u64),
 }
 
 impl VersionedSecret {
-    /// The one that the path of a call names, if it exists.
+    /// Returns the secret at the request's path, if it exists.
     pub(super) fn load(scope: &Scope<'_>) -> Result<Option<Self>, ReadError> {
         let (view, key) = (scope.context.view, place(scope).key());
         if let Some(row) = view.get::<KvMetadatas>(&key)? {
@@ -58,7 +57,7 @@ impl VersionedSecret {
         Ok(Some(secret))
     }
 
-    /// The same, or one that doesn't exist yet.
+    /// Returns the secret at the request's path, or a new one.
     pub(super) fn load_or_new(scope: &Scope<'_>) -> Result<Self, ReadError> {
         let new = || Self::new(place(scope).key(), scope.context.now);
         Ok(Self::load(scope)?.unwrap_or_else(new))
@@ -84,12 +83,12 @@ impl VersionedSecret {
         }
     }
 
-    /// Whether nothing of it is stored.
+    /// Returns whether the secret is not stored yet.
     pub(super) fn is_new(&self) -> bool {
         matches!(self.from, From::Nowhere)
     }
 
-    /// The version of this number; 0: the latest.
+    /// Returns the version with this number, or the latest for 0.
     pub(super) fn version(&self, number: u64) -> Option<&KvVersionInfo> {
         let number = self.number(number);
         let mut versions = self.record.versions.iter();
@@ -109,7 +108,7 @@ impl VersionedSecret {
         }
     }
 
-    /// The data of a version, if it is kept.
+    /// Returns a version's data, if it is stored.
     pub(super) fn data(
         &self,
         view: &View<'_>,
@@ -123,8 +122,8 @@ impl VersionedSecret {
         Ok(row.map(|row| row.value))
     }
 
-    /// Writes it. What kv version 1 wrote is taken over: before anything else is written of the
-    /// secret, so that it can be deleted behind this.
+    /// Writes the metadata, and migrates a kv version 1 value. Call this before the secret's other
+    /// writes, so that they can delete the migrated version.
     pub(super) fn store(
         self,
         view: &View<'_>,
@@ -157,7 +156,7 @@ impl VersionedSecret {
         Ok(txn.update::<KvMetadatas>(barrier, &row, random)?)
     }
 
-    /// Deletes it with all its versions.
+    /// Deletes the secret and all of its versions.
     pub(super) fn delete(&self, txn: &mut Txn) {
         txn.delete::<Secrets>(&self.key);
         txn.delete::<KvMetadatas>(&self.key);
@@ -166,7 +165,7 @@ impl VersionedSecret {
         }
     }
 
-    /// The caller's own metadata as clients see it.
+    /// Returns the custom metadata as it appears in responses.
     pub(super) fn custom(&self) -> Value {
         match self.record.custom.is_empty() {
             true => Value::Null,
@@ -178,7 +177,7 @@ impl VersionedSecret {
         }
     }
 
-    /// A version as clients see it.
+    /// Returns a version's metadata as it appears in responses.
     pub(super) fn version_json(&self, info: &KvVersionInfo) -> Value {
         let mut shown = version_times(info);
         if let Some(fields) = shown.as_object_mut() {
@@ -189,7 +188,7 @@ impl VersionedSecret {
     }
 }
 
-/// What is known of each version.
+/// Returns a version's creation time, deletion time and destroyed flag.
 pub(super) fn version_times(info: &KvVersionInfo) -> Value {
     json!({
         "created_time": time(info.created),

@@ -1,5 +1,5 @@
-//! `delete/`, `undelete/`, `destroy/`: single versions by their numbers. Versions that aren't there are no
-//! error, and what is destroyed stays so.
+//! The `delete/`, `undelete/` and `destroy/` endpoints, which act on versions by number. Missing
+//! versions are ignored, and a destroyed version stays destroyed.
 
 use tenure_core::{
     refusal::Refusal,
@@ -31,7 +31,7 @@ pub(super) fn destroy(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     })
 }
 
-/// Does to the versions that are named what `change` does, which says whether it did anything.
+/// Applies `change` to each requested version. `change` returns whether it modified the version.
 fn change(
     request: &mut Request<'_>,
     change: fn(&mut KvVersionInfo, UnixMillis) -> bool,
@@ -63,14 +63,14 @@ fn change(
     Ok(Reply::default())
 }
 
-/// The versions that are named, each once.
+/// Returns the requested version numbers, without duplicates.
 fn numbers(request: &Request<'_>) -> Result<Vec<u64>, Refusal> {
     let mut numbers = request.numbers(&VERSIONS)?.unwrap_or_default();
     numbers.sort_unstable();
     numbers.dedup();
     let wrong = |problem| Err(Refusal::argument(VERSIONS.name, problem));
     match numbers.len() {
-        0 => wrong("name at least one version"),
+        0 => wrong("must contain at least one version"),
         many if many > KV_VERSIONS_MAX as usize => wrong("too many versions"),
         _ => Ok(numbers),
     }
