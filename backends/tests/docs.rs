@@ -1,10 +1,10 @@
-//! The pages of docs/backends, made from the tables of the backends. The test fails when they aren't what
-//! those say; `make docs` writes them anew.
+//! Generates the pages in `docs/backends` from the endpoint tables. The test fails if the pages are
+//! out of date; `make docs` regenerates them.
 
 #![allow(clippy::unwrap_used)]
 #![expect(
     clippy::disallowed_methods,
-    reason = "this test compares files, which backends themselves don't know"
+    reason = "this test reads files, which backends themselves must not do"
 )]
 
 use std::{collections::BTreeMap, env, fmt::Write, fs, path::Path};
@@ -49,7 +49,7 @@ fn the_pages_are_what_the_tables_say() {
         let kept = fs::read_to_string(docs.join(name)).unwrap();
         assert!(
             kept == *text,
-            "docs/backends/{name} is old: run `make docs`"
+            "docs/backends/{name} is out of date; run `make docs`"
         );
     }
 }
@@ -61,10 +61,10 @@ fn section(out: &mut String, backend: &Backend) {
     writeln!(out, "\n{}", backend.help).unwrap();
     for path in backend.paths() {
         match path {
-            "" => writeln!(out, "\n### the path of the mount\n").unwrap(),
+            "" => writeln!(out, "\n### Mount root\n").unwrap(),
             path => writeln!(out, "\n### `{path}`\n").unwrap(),
         }
-        writeln!(out, "| operation | over HTTP | needs | what it does |").unwrap();
+        writeln!(out, "| Operation | HTTP method | Capability | Description |").unwrap();
         writeln!(out, "|---|---|---|---|").unwrap();
         for endpoint in backend.at(path) {
             let (name, method) = (endpoint.verb.name(), method(endpoint.verb));
@@ -89,12 +89,12 @@ fn method(verb: Verb) -> &'static str {
     }
 }
 
-/// The capabilities that policies must grant on the path.
+/// Returns the capabilities that policies must grant on the path.
 fn needs(endpoint: &Endpoint, kind: Kind) -> String {
     let operation = |exists| endpoint.verb.operation(exists).needs().as_str();
     let needs = match endpoint.exists {
         Some(_) => format!(
-            "{}, or {} of what is there",
+            "{}, or {} if it exists",
             operation(false),
             operation(true)
         ),
@@ -130,7 +130,7 @@ fn fields(out: &mut String, endpoints: &[&Endpoint]) {
         }
     }
     if !rows.is_empty() {
-        writeln!(out, "\n| field | type | | of |\n|---|---|---|---|").unwrap();
+        writeln!(out, "\n| Field | Type | Description | Operations |\n|---|---|---|---|").unwrap();
     }
     for (row, verbs) in rows {
         writeln!(out, "{row} {} |", verbs.join(", ")).unwrap();

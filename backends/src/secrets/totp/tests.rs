@@ -1,11 +1,11 @@
-//! Keys, their URLs, and codes that count once.
+//! Tests of TOTP keys, their URLs, and single-use codes.
 
 use tenure_core::types::UnixMillis;
 
 use super::*;
 use crate::{secret_bytes::SecretBytes, testing::*};
 
-/// The key of the standard's examples, in base32.
+/// The key from the RFC 6238 test vectors, in base32.
 const KEY: &str = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ";
 
 fn world(seed: u64) -> TestCluster {
@@ -19,7 +19,7 @@ fn code(world: &mut TestCluster, name: &str) -> String {
     given["code"].as_str().unwrap().to_owned()
 }
 
-/// Whether it is valid, or why it isn't looked at.
+/// Validates a code, and returns the result or the error as a string.
 fn check(world: &mut TestCluster, name: &str, code: &str) -> String {
     match world.write(&format!("t/code/{name}"), json!({"code": code})) {
         Ok(answer) => answer["valid"].to_string(),
@@ -27,7 +27,7 @@ fn check(world: &mut TestCluster, name: &str, code: &str) -> String {
     }
 }
 
-/// Of RFC 6238, appendix B.
+/// Uses the test vectors in RFC 6238, appendix B.
 #[test]
 fn codes_are_those_of_the_standard() {
     for (algorithm, bytes, codes) in [
@@ -79,7 +79,7 @@ fn codes_are_those_of_the_standard() {
     }
 }
 
-/// The row `totp`.
+/// Covers "totp" in `docs/semantics.md`.
 #[test]
 fn a_code_counts_once() {
     let mut world = world(1);
@@ -98,19 +98,19 @@ fn a_code_counts_once() {
     let used = "code already used; wait until the next time period";
     assert_eq!(check(&mut world, "k", "94287082"), "true");
     assert_eq!(check(&mut world, "k", "94287082"), used);
-    // Nor by writing the key once more.
+    // Rewriting the key does not make the code valid again.
     world
         .write("t/keys/k", json!({"key": KEY, "digits": 8}))
         .unwrap();
     assert_eq!(check(&mut world, "k", "94287082"), used);
-    // It is good for one period more, and no longer.
+    // A code is within the skew for only one more period.
     world.pass(30);
     assert_eq!(check(&mut world, "k", "94287082"), used);
     let next = code(&mut world, "k");
     world.pass(30);
     assert_eq!(check(&mut world, "k", "94287082"), "false");
     assert_eq!(check(&mut world, "k", &next), "true");
-    // Clocks of phones go ahead, too.
+    // A code from the next period is accepted too, since a phone's clock may be ahead.
     world.pass(60);
     let ahead = code(&mut world, "k");
     world.now = UnixMillis::new(world.now.get() - 30_000);
@@ -131,7 +131,7 @@ fn a_code_counts_once() {
     let old = code(&mut world, "exact");
     world.pass(30);
     assert_eq!(check(&mut world, "exact", &old), "false");
-    // A used one isn't good again because the key is written with a larger skew, or with fewer digits.
+    // Rewriting the key with a larger skew or fewer digits does not make a used code valid again.
     let write = |world: &mut TestCluster, skew: u64, digits: u64| {
         let key = json!({"key": KEY, "skew": skew, "digits": digits});
         world.write("t/keys/exact", key).unwrap();
@@ -148,7 +148,7 @@ fn a_code_counts_once() {
     assert_eq!(check(&mut world, "exact", &second[2..]), used);
 }
 
-/// What one engine makes, the other one reads: their codes are the same.
+/// A generated key that is imported from its URL produces the same codes.
 #[test]
 fn keys_are_made_for_apps() {
     let mut world = world(2);
@@ -212,7 +212,7 @@ fn keys_are_made_for_apps() {
 #[test]
 fn keys_of_others_are_taken() {
     let mut world = world(3);
-    // As people copy it.
+    // Keys are accepted with spaces, padding and lower case.
     world
         .write(
             "t/keys/k",
@@ -273,7 +273,7 @@ fn keys_of_others_are_taken() {
     }
     let endless = "otpauth://totp/a?secret=GEZDGNBV&period=18446744073709551615";
     let refused = world.write("t/keys/none", json!({"url": endless}));
-    assert_eq!(refused.err().unwrap().to_string(), "period: too long");
+    assert_eq!(refused.err().unwrap().to_string(), "period: is too long");
     world.delete("t/keys/u").unwrap();
     assert_eq!(reason(world.read("t/keys/u")), "SECRET_NOT_FOUND");
 }

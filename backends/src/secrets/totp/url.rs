@@ -1,4 +1,5 @@
-//! Keys as URLs, `otpauth://totp/issuer:account?secret=…`, which authenticator apps read.
+//! Formats and parses the `otpauth://totp/issuer:account?secret=…` URLs that authenticator apps
+//! use.
 
 use std::borrow::Cow;
 
@@ -9,16 +10,16 @@ use zeroize::Zeroizing;
 use super::key::Key;
 
 const BEGIN: &str = "otpauth://totp/";
-/// What is escaped in the value of a parameter.
+/// The characters to escape in a query value.
 const VALUE: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
     .remove(b'_')
     .remove(b'~');
-/// The same in a path, where addresses of mail can be read.
+/// The characters to escape in the label. `@` is left as is, so that email addresses stay readable.
 const LABEL: &AsciiSet = &VALUE.remove(b'@');
 
-/// The URL of a key.
+/// Returns the URL of a key.
 pub(super) fn write(key: &Key) -> Zeroizing<String> {
     let label = |text| utf8_percent_encode(text, LABEL);
     Zeroizing::new(format!(
@@ -33,12 +34,12 @@ pub(super) fn write(key: &Key) -> Zeroizing<String> {
     ))
 }
 
-/// Takes over what a URL says of a key, and gives the secret.
+/// Applies the URL's parameters to `key` and returns the base32 secret.
 pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String>, &'static str> {
     let link = link.expose().trim();
     let rest = link
         .strip_prefix(BEGIN)
-        .ok_or("it begins with otpauth://totp/")?;
+        .ok_or("must start with otpauth://totp/")?;
     let (label, query) = rest.split_once('?').ok_or("the secret is missing")?;
     let label = text(label)?;
     let (issuer, account) = match label.split_once(':') {
@@ -62,9 +63,9 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
             "secret" => secret = Some(Secret::new(value.into_owned())),
             "issuer" => key.issuer = value.into_owned(),
             "algorithm" => key.algorithm = value.to_uppercase(),
-            "period" => key.period_s = value.parse().map_err(|_| "its period is no number")?,
-            "digits" => key.digits = value.parse().map_err(|_| "its digits are no number")?,
-            // An image of the issuer, say.
+            "period" => key.period_s = value.parse().map_err(|_| "period must be an integer")?,
+            "digits" => key.digits = value.parse().map_err(|_| "digits must be an integer")?,
+            // Ignore other parameters, such as the issuer's image.
             _ => {}
         }
     }
@@ -73,5 +74,5 @@ pub(super) fn read(link: &Secret<String>, key: &mut Key) -> Result<Secret<String
 
 fn text(escaped: &str) -> Result<Cow<'_, str>, &'static str> {
     let text = percent_decode_str(escaped).decode_utf8();
-    text.map_err(|_| "it is no text")
+    text.map_err(|_| "must be valid UTF-8 after percent-decoding")
 }

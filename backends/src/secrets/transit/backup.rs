@@ -1,4 +1,4 @@
-//! A whole key leaves the server, or comes in.
+//! The `backup` and `restore` endpoints, which export and import a key with all of its versions.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use prost::Message;
@@ -27,7 +27,7 @@ use crate::{
 };
 
 pub(super) const BACKUP: Field =
-    Field::new("backup", FieldKind::Text, "What backup answered.").secret();
+    Field::new("backup", FieldKind::Text, "Backup to restore, as returned by the backup endpoint.").secret();
 pub(super) const NAME: Field = Field::new(
     "name",
     FieldKind::Text,
@@ -36,10 +36,11 @@ pub(super) const NAME: Field = Field::new(
 pub(super) const FORCE: Field = Field::new(
     "force",
     FieldKind::Bool,
-    "Whether a key of this name is replaced.",
+    "Whether to replace an existing key with the same name.",
 );
 
-// Numbers of hundreds of digits are turned, and RSA keys checked: both take a while.
+// Converting large decimal numbers and validating RSA keys are slow, so both run in the compute
+// pool.
 const WRITE: Work = Work {
     name: "transit: write a backup",
     run: backup_text::write,
@@ -62,7 +63,7 @@ pub(super) fn backup(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         return Err(Refusal::invalid(message));
     }
     let too_large = || {
-        let message = "the key has too many versions for a backup: trim it first";
+        let message = "the key has too many versions for a backup; trim it first";
         Refusal::invalid(message)
     };
     let mut versions = Vec::new();
@@ -79,7 +80,7 @@ pub(super) fn backup(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     };
     let text = request.compute(WRITE, Zeroizing::new(whole.encode_to_vec()))?;
     let text = STANDARD.encode(text);
-    // What can't be restored is no backup.
+    // Reject a backup that would be too large to restore.
     if text.len() > SECRET_DATA_BYTES_MAX - PATH_SEGMENT_BYTES_MAX {
         return Err(too_large());
     }
@@ -90,11 +91,11 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let wrong = |problem| Refusal::argument(BACKUP.name, problem);
     let text = request.secret(&BACKUP)?;
     let text = text.and_then(|text| base64(text.expose()));
-    let text = text.ok_or_else(|| wrong("not base64"))?;
+    let text = text.ok_or_else(|| wrong("must be valid base64"))?;
     let read = request.compute(READ, Zeroizing::new(text))?;
     if read.is_empty() {
         return Err(wrong(
-            "it isn't one, or of a type of keys that isn't known here",
+            "is not a valid backup, or its key type is not supported",
         ));
     }
     let malformed = |_| ReadError::Malformed {
@@ -111,12 +112,12 @@ pub(super) fn restore(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let path = Path::parse_logical(&name);
     if !path.is_ok_and(|path| path.segments().count() == 1) {
         return Err(wrong(
-            "the name of its key can't be one here: say another one in the path",
+            "the key name in the backup is invalid; specify another name in the path",
         ));
     }
     if let Some(kept) = request.get::<Key>(&name)? {
         if !request.boolean(&FORCE)?.unwrap_or(false) {
-            let message = "a key of this name already exists: `force` replaces it";
+            let message = "a key with this name already exists; set `force` to replace it";
             return Err(Refusal::invalid(message));
         }
         let behind = kept.latest.saturating_add(1);

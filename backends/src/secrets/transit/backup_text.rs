@@ -1,4 +1,5 @@
-//! Backups as text: those of OpenBao and Vault, so that keys move between servers. Large numbers are decimal.
+//! The JSON backup format of Vault and OpenBao, which lets keys move between servers. Large numbers
+//! are written in decimal.
 
 use aws_lc_rs::{
     encoding::{AsBigEndian, AsDer, EcPrivateKeyBin, Pkcs8V1Der},
@@ -23,16 +24,16 @@ use crate::{
     limits::{HMAC_KEY_BYTES, KEY_VERSION_MAX, KEY_VERSIONS_MAX},
 };
 
-/// No version takes less in a backup.
+/// A lower bound on the size of one version in a backup.
 pub(super) const VERSION_BYTES_MIN: usize = 200;
-/// How keys are derived.
+/// The `kdf` value for HKDF-SHA256.
 const HKDF_SHA256: &str = "1";
-/// How the nonces of convergent encryption are made.
+/// The `convergent_version` value for the supported nonce derivation.
 const CONVERGENT_VERSION: &str = "3";
-/// The largest part of an RSA key, in bytes.
+/// Maximum size of an RSA key component.
 const RSA_BYTES_MAX: usize = 512;
 
-/// A key with the versions that there are, the oldest first.
+/// A key and its remaining versions, oldest first.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct KeyBackup {
@@ -44,7 +45,7 @@ pub(super) struct KeyBackup {
     pub versions: Vec<Version>,
 }
 
-/// A [`KeyBackup`] to its text.
+/// Converts an encoded [`KeyBackup`] to the JSON backup format.
 pub(super) fn write(whole: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let KeyBackup {
         name,
@@ -81,7 +82,7 @@ pub(super) fn write(whole: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         min_decryption = key.min_decryption,
         min_encryption = key.min_encryption,
         latest = key.latest,
-        // There is no archive: versions from here on are put into one at the restore.
+        // The backup has no archive. A restore archives all versions after this one.
         archived = key.min_available.saturating_sub(1),
         min_available = key.min_available,
         deletion_allowed = key.deletion_allowed,
@@ -141,7 +142,8 @@ fn entry(of: KeyType, convergent: bool, version: &Version) -> Option<Zeroizing<S
     )))
 }
 
-/// A text to its [`KeyBackup`], or to nothing where it is none.
+/// Converts a JSON backup to an encoded [`KeyBackup`]. The output is empty if the backup is
+/// invalid.
 pub(super) fn read(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let whole = whole(text).map(|whole| whole.encode_to_vec());
     Some(Zeroizing::new(whole.unwrap_or_default()))
@@ -149,7 +151,7 @@ pub(super) fn read(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
 
 fn whole(text: &[u8]) -> Option<KeyBackup> {
     let text = std::str::from_utf8(text).ok()?;
-    // Its numbers are too long to be read as such.
+    // Skip values instead of parsing them, because the numbers are too large.
     let both = json::object(text, DATA_BOUNDS, Reader::skip).ok()??;
     let policy = inner_object(both.get("policy")?)?;
     let archived = both
@@ -193,7 +195,7 @@ fn whole(text: &[u8]) -> Option<KeyBackup> {
     let current = inner_object(policy.get("keys")?)?;
     let mut versions = Vec::new();
     for number in key.oldest()..=key.latest {
-        // Those that decrypt nothing at the moment are in the archive.
+        // Versions below `min_decryption_version` are only in the archive.
         let place = usize::try_from(number - key.min_available).ok()?;
         let entry = current
             .get(&number.to_string())
@@ -234,7 +236,7 @@ fn version(of: KeyType, convergent: bool, entry: &Object<'_>) -> Option<Version>
     }
     let hmac = match of {
         KeyType::Hmac => private.clone(),
-        // The oldest keys had none.
+        // The oldest keys have no HMAC key.
         _ if matches!(entry.get("hmac_key"), None | Some(&"null")) => SecretBytes::default(),
         _ => bytes("hmac_key")?,
     };

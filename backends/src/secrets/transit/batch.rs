@@ -1,4 +1,4 @@
-//! One call, or many in one: what a call takes stands in its fields, or in each item of `batch_input`.
+//! Batch handling. A request's inputs are either its own fields or the items of `batch_input`.
 
 use serde_json::{Map, Value, json};
 use tenure_core::{refusal::Refusal, token::ErrorKind};
@@ -14,27 +14,28 @@ use crate::{
 };
 
 pub(super) const INPUT: Field =
-    Field::new("input", FieldKind::Text, "The bytes, in base64.").secret();
+    Field::new("input", FieldKind::Text, "Base64-encoded input.").secret();
 pub(super) const BATCH_INPUT: Field = Field::new(
     "batch_input",
     FieldKind::Objects,
-    "Many at once: a list of objects with these fields, and a reference that the result repeats.",
+    "List of items to process in one request. Each is an object with this endpoint's input \
+     fields and an optional reference, which is echoed in its result.",
 )
 .secret();
 pub(super) const PARTIAL_STATUS: Field = Field::new(
     "partial_failure_response_code",
     FieldKind::Number,
-    "The status over HTTP when some of many are refused; 400 by default.",
+    "HTTP status to return if only some batch items fail. Defaults to 400.",
 );
-const REFERENCE: Field = Field::new("reference", FieldKind::Text, "Named again in the result.");
+const REFERENCE: Field = Field::new("reference", FieldKind::Text, "Echoed in the item's result.");
 
-/// The fields of one thing that is asked for. It has no `Debug`: it may hold secrets.
+/// The fields of one batch item. Does not implement `Debug` because it may hold secrets.
 pub(super) struct Item<'a>(Object<'a>);
 
-/// What became of it.
+/// The result of one item.
 pub(super) type Outcome = Result<Map<String, Value>, Refusal>;
 
-/// An answer of these fields.
+/// Returns the fields of a JSON object, for use as an item's result.
 pub(super) fn fields(value: Value) -> Map<String, Value> {
     match value {
         Value::Object(fields) => fields,
@@ -42,9 +43,9 @@ pub(super) fn fields(value: Value) -> Map<String, Value> {
     }
 }
 
-/// A field that must be there.
+/// Returns the value of a required field, or an error if it is missing.
 pub(super) fn required<T>(value: Option<T>, field: &Field) -> Result<T, Refusal> {
-    value.ok_or_else(|| Refusal::argument(field.name, "it is needed"))
+    value.ok_or_else(|| Refusal::argument(field.name, "this field is required"))
 }
 
 impl<'a> Item<'a> {
@@ -52,7 +53,7 @@ impl<'a> Item<'a> {
         Self(inner_object(text).unwrap_or_default())
     }
 
-    /// The fields of the call itself.
+    /// Creates an item from the request's own fields.
     pub fn of(request: &Request<'a>) -> Self {
         Self(request.body.fields().clone())
     }
@@ -62,34 +63,34 @@ impl<'a> Item<'a> {
         value.filter(|value| *value != "null")
     }
 
-    /// Whether a field is there.
+    /// Returns whether a field is present and not `null`.
     pub fn has(&self, field: &Field) -> bool {
         self.value(field).is_some()
     }
 
-    /// A text.
+    /// Returns a string field.
     pub fn text(&self, field: &Field) -> Result<Option<String>, Refusal> {
         self.value(field).map(|value| field.text(value)).transpose()
     }
 
-    /// A whole number; `null` is 0, as in the call itself.
+    /// Returns an integer field. `null` is 0, as for request fields.
     pub fn number(&self, field: &Field) -> Result<Option<u64>, Refusal> {
         let value = self.0.get(field.name);
         value.map(|value| field.number(value)).transpose()
     }
 
-    /// Bytes in base64.
+    /// Returns the bytes of a base64-encoded field.
     pub fn bytes(&self, field: &Field) -> Result<Option<SecretBytes>, Refusal> {
         let bytes = self.text(field)?.map(|text| base64(&text));
         match bytes {
             None => Ok(None),
             Some(Some(bytes)) => Ok(Some(SecretBytes::new(bytes))),
-            Some(None) => Err(Refusal::argument(field.name, "not base64")),
+            Some(None) => Err(Refusal::argument(field.name, "must be valid base64")),
         }
     }
 }
 
-/// All that a call asks for.
+/// The items of a request.
 pub(super) struct Batch<'a> {
     pub items: Vec<Item<'a>>,
     is_many: bool,
@@ -114,11 +115,11 @@ impl<'a> Batch<'a> {
         if texts.is_empty() {
             return Err(Refusal::argument(
                 BATCH_INPUT.name,
-                "there is nothing in it",
+                "must not be empty",
             ));
         }
         if texts.len() > BATCH_ITEMS_MAX {
-            let problem = format!("at most {BATCH_ITEMS_MAX} items in one call");
+            let problem = format!("must contain at most {BATCH_ITEMS_MAX} items");
             return Err(Refusal::argument(BATCH_INPUT.name, problem));
         }
         let items: Vec<_> = texts.into_iter().map(Item::parse).collect();
@@ -152,8 +153,8 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// Does this with each item. What is wrong with one of them is its own result; what is wrong here ends
-    /// the call.
+    /// Runs `run` on each item. An invalid argument fails only that item; any other error fails the
+    /// request.
     pub fn each<T>(
         &self,
         mut run: impl FnMut(&Item<'a>) -> Result<T, Refusal>,
@@ -165,7 +166,7 @@ impl<'a> Batch<'a> {
         done.collect()
     }
 
-    /// The answer, in the order of the items.
+    /// Returns the response, with the results in item order.
     pub fn reply(&self, outcomes: Vec<Outcome>) -> Result<Reply, Refusal> {
         let mut outcomes = outcomes.into_iter();
         if !self.is_many {
@@ -188,7 +189,7 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// The same where HTTP is to tell by its status that some were refused.
+    /// Like `reply`, and also sets the HTTP status if any item failed.
     pub fn reply_with_status(
         &self,
         request: &Request<'_>,
@@ -199,10 +200,10 @@ impl<'a> Batch<'a> {
         let chosen = request.number(&PARTIAL_STATUS)?.filter(|_| is_partial);
         let status = match chosen {
             None | Some(0) => 400,
-            // An answer with such a status has a body.
+            // Allow only statuses whose responses have a body.
             Some(status @ (200..=203 | 206..=299 | 400..=599)) => status,
             Some(_) => {
-                let problem = "a status from 200 to 299 or 400 to 599 that comes with a body";
+                let problem = "must be a status from 200 to 299 or 400 to 599 that allows a response body";
                 return Err(Refusal::argument(PARTIAL_STATUS.name, problem));
             }
         };

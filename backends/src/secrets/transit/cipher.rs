@@ -1,4 +1,4 @@
-//! Encryption and decryption, and the keys that are derived for them. The bytes are those of Vault and OpenBao.
+//! Encryption, decryption and key derivation. The output is byte-compatible with Vault and OpenBao.
 
 use aws_lc_rs::{
     aead::{Aad, Algorithm, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
@@ -12,10 +12,11 @@ use aws_lc_rs::{
 
 use super::{job::Job, material::SecretBytes};
 
-/// Bytes of the key that makes the nonces of convergent encryption.
+/// The size of the key that derives nonces for convergent encryption.
 const NONCE_KEY_BYTES: usize = 32;
 
-/// Nonce, ciphertext and tag; or what RSA-OAEP gives. `None`: the text is too long.
+/// Returns the nonce, ciphertext and tag, or the RSA-OAEP ciphertext. Returns `None` if the
+/// plaintext is too long.
 pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
     let plaintext = job.input.expose();
     let Some(algorithm) = job.key_type().aead() else {
@@ -43,7 +44,7 @@ pub(super) fn encrypt(job: &Job) -> Option<SecretBytes> {
     Some(SecretBytes::new(out))
 }
 
-/// `None`: it isn't what a key like this has encrypted with this associated data.
+/// Returns the plaintext, or `None` if the ciphertext, key and associated data do not match.
 pub(super) fn decrypt(job: &Job) -> Option<SecretBytes> {
     let ciphertext = job.input.expose();
     let Some(algorithm) = job.key_type().aead() else {
@@ -66,7 +67,8 @@ pub(super) fn decrypt(job: &Job) -> Option<SecretBytes> {
     Some(out)
 }
 
-/// The key that encrypts, and the one that makes nonces with convergent encryption: both are derived at once.
+/// Returns the encryption key and, for convergent encryption, the nonce key. One derivation
+/// produces both.
 fn keys(job: &Job, algorithm: &'static Algorithm) -> Option<(LessSafeKey, SecretBytes)> {
     let bound = |key: &[u8]| Some(LessSafeKey::new(UnboundKey::new(algorithm, key).ok()?));
     if job.context.is_empty() {
@@ -78,7 +80,7 @@ fn keys(job: &Job, algorithm: &'static Algorithm) -> Option<(LessSafeKey, Secret
     Some((bound(key)?, SecretBytes::new(nonce_key.to_vec())))
 }
 
-/// So many bytes of output.
+/// An HKDF output length, in bytes.
 struct Length(usize);
 
 impl OkmLength for Length {
@@ -87,7 +89,7 @@ impl OkmLength for Length {
     }
 }
 
-/// The key of a context.
+/// Derives the key for the job's context with HKDF-SHA256.
 pub(super) fn derive(job: &Job, bytes: usize) -> Option<SecretBytes> {
     let key = Salt::none(HKDF_SHA256).extract(job.key.expose());
     let mut out = SecretBytes::new(vec![0; bytes]);
@@ -97,8 +99,9 @@ pub(super) fn derive(job: &Job, bytes: usize) -> Option<SecretBytes> {
     Some(out)
 }
 
-/// The nonce that a text always has under a key. Other associated data gives another one: with one nonce for
-/// both, AES-GCM would give away what authenticates its messages. Without such data it is that of OpenBao.
+/// Returns the deterministic nonce for a plaintext. It also depends on the associated data, because
+/// reusing a nonce with different associated data would reveal the AES-GCM authentication key.
+/// Without associated data, it matches OpenBao's nonce.
 fn convergent_nonce(
     key: &SecretBytes,
     plaintext: &[u8],

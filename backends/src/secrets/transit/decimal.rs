@@ -1,21 +1,22 @@
-//! Large whole numbers between bytes, the highest first, and decimal digits, which backups of Vault and OpenBao
-//! hold.
+//! Converts large integers between big-endian bytes and the decimal digits used in Vault and
+//! OpenBao backups.
 
 use zeroize::Zeroizing;
 
-/// The digits of 4,096 bits, and a few more.
+/// Slightly more than the number of digits in a 4,096-bit integer.
 const DIGITS_MAX: usize = 1_300;
-/// Digits that are worked on at once.
+/// The number of digits processed at a time.
 const CHUNK_DIGITS: usize = 9;
 const CHUNK: u64 = 1_000_000_000;
 
-/// The bytes of a number, filled up to this length; `None`: it is none, or longer.
+/// Parses a decimal number into `length` big-endian bytes. Returns `None` if it is invalid or too
+/// large.
 pub(super) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
     let is_number = digits.len() <= DIGITS_MAX && digits.bytes().all(|byte| byte.is_ascii_digit());
     if !is_number || digits.is_empty() {
         return None;
     }
-    // The lowest byte first.
+    // Little-endian until the final reverse.
     let mut bytes = Zeroizing::new(vec![0_u8; length]);
     let mut rest = digits;
     while !rest.is_empty() {
@@ -39,7 +40,7 @@ pub(super) fn parse(digits: &str, length: usize) -> Option<Zeroizing<Vec<u8>>> {
     Some(bytes)
 }
 
-/// The digits of a number.
+/// Formats big-endian bytes as a decimal number.
 pub(super) fn format(bytes: &[u8]) -> Zeroizing<String> {
     let mut rest = Zeroizing::new(bytes.to_vec());
     let mut chunks = Zeroizing::new(Vec::new());

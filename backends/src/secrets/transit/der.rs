@@ -1,11 +1,11 @@
-//! The little that is read of ASN.1, and PEM.
+//! Minimal DER parsing and PEM encoding.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-/// Characters of a line of PEM.
+/// The line length of PEM.
 const LINE_CHARS: usize = 64;
 
-/// The content of the first element, and what follows it.
+/// Returns the first element's contents and the remaining input.
 fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (_, rest) = der.split_first()?;
     let (first, rest) = rest.split_first()?;
@@ -20,7 +20,7 @@ fn element(der: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(length)
 }
 
-/// The elements of a sequence.
+/// Returns the contents of each element of a sequence.
 pub(super) fn elements(der: &[u8]) -> Option<Vec<&[u8]>> {
     let (mut rest, _) = element(der)?;
     let mut elements = Vec::new();
@@ -32,12 +32,12 @@ pub(super) fn elements(der: &[u8]) -> Option<Vec<&[u8]>> {
     Some(elements)
 }
 
-/// The key in PKCS#8, in the form of its own type.
+/// Returns the algorithm-specific private key inside a PKCS#8 structure.
 pub(super) fn inner_key(pkcs8: &[u8]) -> Option<&[u8]> {
     elements(pkcs8)?.get(2).copied()
 }
 
-/// PEM with this label, as OpenSSL writes it.
+/// Encodes DER as PEM with the given label, formatted as OpenSSL does.
 pub(super) fn pem(label: &str, der: &[u8]) -> String {
     let text = STANDARD.encode(der);
     let mut out = format!("-----BEGIN {label}-----\n");

@@ -1,4 +1,4 @@
-//! encrypt, decrypt, rewrap and datakey.
+//! The `encrypt`, `decrypt`, `rewrap` and `datakey` endpoints.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
@@ -23,49 +23,51 @@ use crate::{
 pub(super) const PLAINTEXT: Field = Field::new(
     "plaintext",
     FieldKind::Text,
-    "What is encrypted, in base64.",
+    "Base64-encoded plaintext.",
 )
 .secret();
 pub(super) const CIPHERTEXT: Field = Field::new(
     "ciphertext",
     FieldKind::Text,
-    "What encrypt answered, `vault:v1:…`.",
+    "Ciphertext returned by encrypt, in the form `vault:v1:…`.",
 )
 .secret();
 pub(super) const CONTEXT: Field = Field::new(
     "context",
     FieldKind::Text,
-    "Names the key that is derived, in base64. Keys with `derived` need it.",
+    "Base64-encoded context for key derivation. Required if the key is `derived`.",
 )
 .secret();
 pub(super) const ASSOCIATED_DATA: Field = Field::new(
     "associated_data",
     FieldKind::Text,
-    "Bytes in base64 that must be there again to decrypt.",
+    "Base64-encoded associated data. The same value is required for decryption.",
 )
 .secret();
 pub(super) const KEY_VERSION: Field = Field::new(
     "key_version",
     FieldKind::Number,
-    "The version of the key; 0: the latest.",
+    "Key version to use, or 0 for the latest.",
 );
 pub(super) const NEW_TYPE: Field = Field::new(
     "type",
     FieldKind::Choice(&TYPES),
-    "The type of the key if there is none yet: aes256-gcm96, by default, aes128-gcm96 or chacha20-poly1305.",
+    "Type of key to create if it does not exist: aes256-gcm96 (the default), aes128-gcm96 \
+     or chacha20-poly1305.",
 );
 pub(super) const NEW_CONVERGENT: Field = Field::new(
     "convergent_encryption",
     FieldKind::Bool,
-    "Whether the key, if there is none yet, encrypts equal texts to equal ones.",
+    "Whether a key created by this request uses convergent encryption, in which equal \
+     plaintexts produce equal ciphertexts.",
 );
 pub(super) const BITS: Field = Field::new(
     "bits",
     FieldKind::Number,
-    "The size of the new key: 128, 256 or 512 bits; 256 by default.",
+    "Size of the data key in bits: 128, 256 (the default) or 512.",
 );
 
-/// A ciphertext as clients see it.
+/// Returns the response fields for a ciphertext.
 fn shown(ciphertext: &Output) -> Map<String, Value> {
     let text = STANDARD.encode(ciphertext.bytes.expose());
     let text = format!("vault:v{}:{text}", ciphertext.version);
@@ -76,7 +78,7 @@ pub(super) fn exists(scope: &Scope<'_>) -> Result<bool, Refusal> {
     Ok(LoadedKey::find(scope)?.is_some())
 }
 
-/// A key that isn't there is made, unless the mount's configuration says otherwise.
+/// Returns the key, creating it unless the mount sets `disable_upsert`.
 fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<LoadedKey, Refusal> {
     if let Some(loaded) = LoadedKey::find(request)? {
         return Ok(loaded);
@@ -91,7 +93,7 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
     let of = request.text(&NEW_TYPE)?.unwrap_or_default();
     let of = KeyType::parse(&of).unwrap_or(KeyType::Aes256Gcm);
     if of.aead().is_none() {
-        let problem = "only keys of the types aes and chacha20 are made here";
+        let problem = "encrypt can create only AES and ChaCha20 keys";
         return Err(Refusal::argument(NEW_TYPE.name, problem));
     }
     let with_context = batch.items.iter().filter(|item| item.has(&CONTEXT));
@@ -99,7 +101,8 @@ fn find_or_create(request: &mut Request<'_>, batch: &Batch<'_>) -> Result<Loaded
     let (derived, convergent) = (with_context > 0, request.boolean(&NEW_CONVERGENT)?);
     let convergent = convergent.unwrap_or(false);
     if derived && with_context < batch.items.len() || convergent && !derived {
-        let problem = "a new key is derived for the context of each text, or for none";
+        let problem = "to create a key, either all items or none must have a context, and convergent \
+             encryption requires one";
         return Err(Refusal::argument(CONTEXT.name, problem));
     }
     let key = Key {
@@ -118,7 +121,7 @@ pub(super) fn encrypt(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let batch = Batch::of(request, &item_fields, unsupported::ENCRYPT)?;
     let texts = batch.each(|item| required(item.bytes(&PLAINTEXT)?, &PLAINTEXT))?;
     if texts.iter().all(Result::is_err) {
-        // No key is made for nothing.
+        // Do not create a key if no item is valid.
         let refused = texts.into_iter().map(|text| text.map(|_| Map::new()));
         return batch.reply_with_status(request, refused.collect());
     }
@@ -155,13 +158,13 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         _ => {
             return Err(Refusal::argument(
                 "path",
-                "it is datakey/plaintext or datakey/wrapped",
+                "must be datakey/plaintext or datakey/wrapped",
             ));
         }
     };
     let bytes = match request.number(&BITS)?.unwrap_or(256) {
         bits @ (128 | 256 | 512) => bits / 8,
-        _ => return Err(Refusal::argument(BITS.name, "128, 256 or 512")),
+        _ => return Err(Refusal::argument(BITS.name, "must be 128, 256 or 512")),
     };
     let mut loaded = LoadedKey::find(request)?.ok_or_else(unknown)?;
     let version = loaded.key.version_to_use(request.number(&KEY_VERSION)?)?;
@@ -170,7 +173,8 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let text = STANDARD.encode(key.expose());
     let item = Item::of(request);
     let job = job(request, &mut loaded, &item, Task::Encrypt, version, key)?;
-    // A few bytes are encrypted at once: the pool would have to be asked for the same key in each run.
+    // Encrypt inline. The input is small, and a call to the compute pool would need the same random
+    // key each time the request is planned.
     let mut answer = shown(&job.result()?);
     if is_shown {
         answer.insert(PLAINTEXT.name.to_owned(), text.into());
@@ -178,7 +182,7 @@ pub(super) fn datakey(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::json(Value::from(answer).to_string()))
 }
 
-/// Encrypts a text for each item.
+/// Encrypts each item's plaintext.
 fn encrypt_each(
     request: &Request<'_>,
     loaded: &mut LoadedKey,
@@ -196,7 +200,8 @@ fn encrypt_each(
         let job = job(request, loaded, item, Task::Encrypt, version, text?)?;
         if job.bytes() > KEY_USE_BYTES_MAX {
             let problem = format!(
-                "with context and associated data at most {KEY_USE_BYTES_MAX} bytes, or it couldn't be decrypted"
+                "must be at most {KEY_USE_BYTES_MAX} bytes including context and associated \
+                 data, so that the ciphertext fits in a decrypt request"
             );
             return Err(Refusal::argument(PLAINTEXT.name, problem));
         }
@@ -206,7 +211,7 @@ fn encrypt_each(
     Ok(outputs.map(|output| Ok(shown(&output?))).collect())
 }
 
-/// Decrypts the text of each item.
+/// Decrypts each item's ciphertext.
 fn decrypt_each(
     request: &Request<'_>,
     loaded: &mut LoadedKey,
@@ -216,7 +221,7 @@ fn decrypt_each(
         let text = required(item.text(&CIPHERTEXT)?, &CIPHERTEXT)?;
         let (version, text) = loaded.key.split_version(&text, "ciphertext")?;
         let bytes = STANDARD.decode(text);
-        let bytes = bytes.map_err(|_| Refusal::invalid("invalid ciphertext: not base64"))?;
+        let bytes = bytes.map_err(|_| Refusal::invalid("invalid ciphertext: could not decode base64"))?;
         let input = SecretBytes::new(bytes);
         job(request, loaded, item, Task::Decrypt, version, input)
     })?;
@@ -224,7 +229,7 @@ fn decrypt_each(
     Ok(outputs.map(|output| Ok(output?.bytes)).collect())
 }
 
-/// What is to be done for an item.
+/// Builds the job for an item.
 fn job(
     scope: &Scope<'_>,
     loaded: &mut LoadedKey,
@@ -239,7 +244,7 @@ fn job(
         loaded.key.convergent,
     );
     if !of.encrypts() {
-        let message = format!("keys of the type {} don't encrypt", of.name());
+        let message = format!("key type {} does not support encryption", of.name());
         return Err(Refusal::invalid(message));
     }
     let associated_data = item.bytes(&ASSOCIATED_DATA)?.unwrap_or_default();
@@ -257,7 +262,7 @@ fn job(
     };
     if of.aead().is_none() {
         if !job.associated_data.is_empty() {
-            let problem = format!("keys of the type {} take none", of.name());
+            let problem = format!("is not supported for key type {}", of.name());
             return Err(Refusal::argument(ASSOCIATED_DATA.name, problem));
         }
         if task == Task::Encrypt {
@@ -270,10 +275,10 @@ fn job(
     Ok(job)
 }
 
-/// The context without which a derived key can't be used.
+/// Returns the context that a derived key requires.
 pub(super) fn needed_context(context: Option<SecretBytes>) -> Result<Vec<u8>, Refusal> {
     let context = context.map(|context| context.expose().to_vec());
     let context = context.filter(|context| !context.is_empty());
-    let problem = "missing 'context' for key derivation: each context has a key of its own";
+    let problem = "missing 'context' for key derivation; a derived key requires a context";
     context.ok_or_else(|| Refusal::argument(CONTEXT.name, problem))
 }

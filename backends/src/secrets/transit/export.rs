@@ -1,4 +1,5 @@
-//! Keys leave the server: each version by itself, where the key allows that.
+//! The `export` endpoint, which returns key material by version. Private material requires an
+//! exportable key.
 
 use aws_lc_rs::{
     encoding::{AsDer, EcPrivateKeyRfc5915Der},
@@ -21,7 +22,7 @@ use crate::{
     request::Request,
 };
 
-/// What is asked for.
+/// The kind of key material to export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 enum Part {
@@ -31,13 +32,13 @@ enum Part {
     Public = 3,
 }
 
-// Each key of ECDSA is checked on the way, which takes a while.
+// Parsing an ECDSA key validates it, which is slow, so formatting runs in the compute pool.
 const WRITE: Work = Work {
     name: "transit: write keys",
     run: write,
 };
 
-/// Versions of a key that are to be written.
+/// The key versions to export.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 struct Versions {
@@ -49,7 +50,7 @@ struct Versions {
     versions: Vec<Material>,
 }
 
-/// [`Versions`] to a JSON list of texts.
+/// Converts encoded [`Versions`] to a JSON list of strings.
 fn write(versions: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let versions = Versions::decode(versions).ok()?;
     let (of, part) = (versions.key_type(), versions.part());
@@ -65,7 +66,7 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         "hmac-key" => Part::Hmac,
         "public-key" => Part::Public,
         _ => {
-            let problem = "encryption-key, signing-key, hmac-key or public-key can be exported";
+            let problem = "the export type must be encryption-key, signing-key, hmac-key or public-key";
             return Err(Refusal::argument("path", problem));
         }
     };
@@ -78,11 +79,11 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         Part::Encryption => of.encrypts(),
         Part::Signing => of.signs(),
         Part::Hmac => true,
-        // That of a derived key belongs to nothing that was signed.
+        // A derived key's own public key verifies no signature.
         Part::Public => of.signs() && !key.derived,
     };
     if !has_it {
-        let message = format!("keys of the type {} have no such part", of.name());
+        let message = format!("key type {} does not support this export type", of.name());
         return Err(Refusal::invalid(message));
     }
     let oldest = key.oldest_readable();
@@ -91,11 +92,12 @@ pub(super) fn export(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         "latest" => key.latest..=key.latest,
         version => match version.parse() {
             Ok(version) if (oldest..=key.latest).contains(&version) => version..=version,
-            _ => return Err(Refusal::argument("version", "there is no such one")),
+            _ => return Err(Refusal::argument("version", "does not exist or is below min_decryption_version")),
         },
     };
     if versions.clone().count() > KEY_VERSIONS_EXPORTED_MAX {
-        let problem = format!("at most {KEY_VERSIONS_EXPORTED_MAX} at once: say which one");
+        let problem = format!("at most {KEY_VERSIONS_EXPORTED_MAX} versions can be exported at once; specify \
+             a version");
         return Err(Refusal::argument("version", problem));
     }
     let mut materials = Vec::new();

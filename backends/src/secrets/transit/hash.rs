@@ -1,4 +1,4 @@
-//! Hash algorithms by the names that clients give them, and the endpoint that hashes.
+//! Hash algorithms, their API names, and the `hash` endpoint.
 
 use aws_lc_rs::{digest, hmac as aws_hmac};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -17,7 +17,7 @@ use crate::{
     request::Request,
 };
 
-/// A hash algorithm. The numbers are for questions alone, which are never kept.
+/// A hash algorithm. The numbers appear only in external calls and are never stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(super) enum Hash {
@@ -34,33 +34,34 @@ pub(super) enum Hash {
 const SHA2: [&str; 4] = ["sha2-256", "sha2-224", "sha2-384", "sha2-512"];
 const SHA3: [&str; 3] = ["sha3-256", "sha3-384", "sha3-512"];
 
-/// What `hash` takes.
+/// The algorithms for `hash`.
 pub(super) const HASHES: [&str; 7] = [
     SHA2[0], SHA2[1], SHA2[2], SHA2[3], SHA3[0], SHA3[1], SHA3[2],
 ];
-/// What messages are authenticated with.
+/// The algorithms for HMAC.
 pub(super) const HMAC_HASHES: [&str; 5] = [SHA2[0], SHA2[1], SHA2[2], SHA2[3], "sha1"];
-/// What is signed; "none" with Ed25519 alone, which has a hash algorithm of its own.
+/// The algorithms for signatures. "none" is valid only for Ed25519, which has its own hash.
 pub(super) const SIGNED_HASHES: [&str; 9] = [
     SHA2[0], SHA2[1], SHA2[2], SHA2[3], SHA3[0], SHA3[1], SHA3[2], "sha1", "none",
 ];
 
-/// The algorithm for `hash`.
+/// The `algorithm` field of `hash`.
 pub(super) const ALGORITHM: Field = Field::new(
     "algorithm",
     FieldKind::Choice(&HASHES),
-    "The hash algorithm: sha2-256, by default, or one of sha2-224, -384, -512 and sha3-256, -384, -512. That in \
-     the path goes before it.",
+    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512, sha3-256, \
+     sha3-384 or sha3-512. An algorithm in the path takes precedence.",
 );
-/// How bytes are written.
+/// The `format` field.
 pub(super) const FORMAT: Field = Field::new(
     "format",
     FieldKind::Choice(&["hex", "base64"]),
-    "How the answer is written.",
+    "Output encoding: hex or base64.",
 );
 
 impl Hash {
-    /// That of the path, or of the first field that names one, among those that are taken there.
+    /// Returns the algorithm in the path, or else in the first of `fields` that is set. It must be
+    /// in `allowed`.
     pub fn of(request: &Request<'_>, fields: &[&Field], taken: &[&str]) -> Result<Self, Refusal> {
         let mut name = request.segment("algorithm").to_owned();
         for field in fields {
@@ -71,7 +72,7 @@ impl Hash {
         let is_taken = name.is_empty() || taken.contains(&name.as_str());
         Ok(match name.as_str() {
             _ if !is_taken => {
-                let problem = format!("one of {}", taken.join(", "));
+                let problem = format!("must be one of {}", taken.join(", "));
                 return Err(Refusal::argument("algorithm", problem));
             }
             "sha1" => Self::Sha1,
@@ -86,7 +87,7 @@ impl Hash {
         })
     }
 
-    /// What computes it.
+    /// Returns the digest implementation.
     pub fn algorithm(self) -> &'static digest::Algorithm {
         match self {
             Self::Sha1 => &digest::SHA1_FOR_LEGACY_USE_ONLY,
@@ -100,12 +101,12 @@ impl Hash {
         }
     }
 
-    /// The digest of some bytes.
+    /// Returns the digest of `bytes`.
     pub fn digest(self, bytes: &[u8]) -> digest::Digest {
         digest::digest(self.algorithm(), bytes)
     }
 
-    /// The same for HMAC. There is none for SHA-3.
+    /// Returns the HMAC implementation. SHA-3 is not available for HMAC.
     fn hmac(self) -> aws_hmac::Algorithm {
         match self {
             Self::Sha1 => aws_hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
@@ -121,24 +122,24 @@ fn hmac_key(job: &Job) -> aws_hmac::Key {
     aws_hmac::Key::new(job.scheme.hash().hmac(), job.key.expose())
 }
 
-/// The HMAC of the input.
+/// Returns the HMAC of the job's input.
 pub(super) fn hmac(job: &Job) -> SecretBytes {
     let tag = aws_hmac::sign(&hmac_key(job), job.input.expose());
     SecretBytes::new(tag.as_ref().to_vec())
 }
 
-/// Whether an HMAC is that of the input.
+/// Returns whether the job's HMAC matches its input.
 pub(super) fn verify_hmac(job: &Job) -> bool {
     aws_hmac::verify(&hmac_key(job), job.input.expose(), &job.signature).is_ok()
 }
 
-/// The digest of the input.
+/// Returns the digest of the job's input.
 pub(super) fn digest(job: &Job) -> SecretBytes {
     let digest = job.scheme.hash().digest(job.input.expose());
     SecretBytes::new(digest.as_ref().to_vec())
 }
 
-/// Bytes in the form that is asked for, or in this one.
+/// Encodes bytes in the requested format, or in `default`.
 pub(super) fn written(
     request: &Request<'_>,
     bytes: &[u8],

@@ -1,5 +1,5 @@
-//! What is computed with a key: each piece of work holds all that it needs. Much of it, or what is slow by itself,
-//! is done in the bounded pool, and not where others wait for their answers.
+//! Self-contained cryptographic jobs. Large batches and slow operations run in the bounded compute
+//! pool, so that they do not block other requests.
 
 use prost::Message;
 use tenure_core::{
@@ -24,10 +24,10 @@ const COMPUTE: Work = Work {
     name: "transit: use keys",
     run: compute,
 };
-/// The slowest hash algorithm gets through so many bytes in a microsecond.
+/// The throughput of the slowest hash algorithm, in bytes per microsecond.
 const BYTES_PER_US: usize = 300;
 
-/// What is done.
+/// A cryptographic operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(super) enum Task {
@@ -40,7 +40,7 @@ pub(super) enum Task {
     Hash = 6,
 }
 
-/// A piece of work.
+/// One operation with all of its inputs.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Job {
@@ -48,46 +48,46 @@ pub(super) struct Job {
     pub task: i32,
     #[prost(enumeration = "KeyType", tag = "2")]
     pub key_type: i32,
-    /// The private key; the public one where that is enough.
+    /// The private key, or the public key if the operation needs only that.
     #[prost(message, required, tag = "3")]
     pub key: SecretBytes,
-    /// The key is derived for this context; empty: it is used as it is.
+    /// The derivation context. If empty, the key is used directly.
     #[prost(bytes = "vec", tag = "4")]
     pub context: Vec<u8>,
-    /// What is encrypted, decrypted, signed, verified or hashed.
+    /// The data to encrypt, decrypt, sign, verify or hash.
     #[prost(message, required, tag = "5")]
     pub input: SecretBytes,
     #[prost(bytes = "vec", tag = "6")]
     pub associated_data: Vec<u8>,
-    /// Equal texts are encrypted to equal ones.
+    /// Whether equal plaintexts produce equal ciphertexts.
     #[prost(bool, tag = "7")]
     pub convergent: bool,
-    /// The signature or the HMAC that is verified.
+    /// The signature or HMAC to verify.
     #[prost(bytes = "vec", tag = "8")]
     pub signature: Vec<u8>,
     #[prost(message, required, tag = "9")]
     pub scheme: Scheme,
-    /// Of the key; the output names it again.
+    /// The key version, which is copied to the output.
     #[prost(uint32, tag = "10")]
     pub version: u32,
 }
 
-/// What came of it.
+/// The output of a job.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Output {
     #[prost(message, required, tag = "1")]
     pub bytes: SecretBytes,
-    /// The public key that belongs to a signature, where each context has another one.
+    /// The public key for a signature made with a derived key.
     #[prost(bytes = "vec", tag = "2")]
     pub public_key: Vec<u8>,
-    /// Of the key.
+    /// The key version.
     #[prost(uint32, tag = "3")]
     pub version: u32,
 }
 
 impl Output {
-    /// Whether what was verified is right.
+    /// Returns whether verification succeeded.
     pub fn is_valid(&self) -> bool {
         self.bytes.expose() == [1]
     }
@@ -100,7 +100,7 @@ struct Jobs {
     jobs: Vec<Job>,
 }
 
-/// What came of each; nothing: it can't be done.
+/// The result of each job. A failed job has no output.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 struct Results {
@@ -135,32 +135,32 @@ impl Job {
         })
     }
 
-    /// The same with the refusal that the caller sees.
+    /// Runs the job, and returns the caller's error if it fails.
     pub fn result(&self) -> Result<Output, Refusal> {
         self.run().ok_or_else(|| self.refusal())
     }
 
     fn refusal(&self) -> Refusal {
         Refusal::invalid(match self.task() {
-            Task::Encrypt => "plaintext: too long for a key of this type",
+            Task::Encrypt => "plaintext: is too long for this key type",
             Task::Decrypt => "cipher: message authentication failed",
             _ => {
-                "input: keys of this type take no such hash algorithm, or no digest of this length"
+                "input: this key type does not support the hash algorithm or the digest length"
             }
         })
     }
 
-    /// How long its input is, with what belongs to it.
+    /// Returns the total size of the input, context and associated data.
     pub fn bytes(&self) -> usize {
         self.input.expose().len() + self.context.len() + self.associated_data.len()
     }
 
-    /// Processor time that it takes, roughly, in microseconds.
+    /// Returns the estimated CPU time in microseconds.
     fn use_us(&self) -> u64 {
         let of = self.key_type();
         let of_key = match self.task() {
             Task::Hmac | Task::VerifyHmac | Task::Hash => KeyType::Hmac.use_us(),
-            // With RSA the public key is quick.
+            // RSA public key operations are much faster.
             Task::Encrypt | Task::Verify if of.rsa().is_some() => of.use_us() / 20,
             Task::Verify => of.use_us() * 2,
             Task::Encrypt | Task::Decrypt | Task::Sign => of.use_us(),
@@ -179,14 +179,14 @@ fn compute(jobs: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(Zeroizing::new(results.encode_to_vec()))
 }
 
-/// Does what can be done of this; the rest stays refused.
+/// Runs the valid jobs, and passes the other items' errors through.
 pub(super) fn run(
     request: &Request<'_>,
     jobs: Vec<Result<Job, Refusal>>,
 ) -> Result<Vec<Result<Output, Refusal>>, Refusal> {
     let use_us: u64 = jobs.iter().flatten().map(Job::use_us).sum();
     if use_us > KEY_USE_US_MAX {
-        let message = "too much work for one call: ask for fewer items at once";
+        let message = "too much work for one request; send fewer batch items";
         return Err(Refusal::invalid(message));
     }
     if use_us <= KEY_USE_AT_ONCE_US_MAX {

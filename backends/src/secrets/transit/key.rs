@@ -1,5 +1,5 @@
-//! Keys as they are kept. Each version has a record of its own: what a call reads doesn't grow with the age of
-//! a key.
+//! Stored transit keys. Each version has its own record, so the amount that a request reads does
+//! not grow with the number of versions.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ use crate::{
     request::{Request, Scope},
 };
 
-/// A key, but for its versions. Versions begin at 1.
+/// A key's settings, without its versions. Versions are numbered from 1.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Key {
     #[prost(enumeration = "KeyType", tag = "1")]
     pub key_type: i32,
-    /// Each context has a key of its own.
+    /// Whether a separate key is derived for each context.
     #[prost(bool, tag = "2")]
     pub derived: bool,
-    /// Equal texts are encrypted to equal ones.
+    /// Whether equal plaintexts produce equal ciphertexts.
     #[prost(bool, tag = "3")]
     pub convergent: bool,
     #[prost(bool, tag = "4")]
@@ -36,21 +36,21 @@ pub(super) struct Key {
     pub deletion_allowed: bool,
     #[prost(uint32, tag = "7")]
     pub latest: u32,
-    /// The versions before it are gone. 0: none was trimmed.
+    /// The oldest version that has not been trimmed, or 0 if the key was never trimmed.
     #[prost(uint32, tag = "8")]
     pub min_available: u32,
     #[prost(uint32, tag = "9")]
     pub min_decryption: u32,
-    /// 0: the latest one encrypts, and older ones for who asks for them.
+    /// The oldest version that may encrypt. If 0, any version that can decrypt may be requested.
     #[prost(uint32, tag = "10")]
     pub min_encryption: u32,
-    /// 0: it isn't rotated by itself.
+    /// 0 disables automatic rotation.
     #[prost(uint64, tag = "11")]
     pub auto_rotate_s: u64,
-    /// When the latest version was made.
+    /// When the latest version was created.
     #[prost(uint64, tag = "12")]
     pub rotated_ms: u64,
-    /// The size of keys for HMAC.
+    /// The key size, for the type `hmac`.
     #[prost(uint32, tag = "13")]
     pub key_bytes: u32,
     #[prost(bool, tag = "14")]
@@ -75,7 +75,7 @@ impl Record for Version {
     const KIND: u8 = 1;
 }
 
-/// Stands beside a key that is rotated by itself, so that those are found.
+/// An index record for a key with automatic rotation.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct AutoRotated {}
 
@@ -83,60 +83,62 @@ impl Record for AutoRotated {
     const KIND: u8 = 3;
 }
 
-/// No name of a key holds a slash.
+/// Returns a version's record name. It is unambiguous because key names contain no slash.
 fn version_name(key: &str, number: u32) -> String {
     format!("{key}/{number}")
 }
 
-/// There is no such key.
+/// Returns the error for a missing key.
 pub(super) fn unknown() -> Refusal {
     Refusal::invalid("encryption key not found")
 }
 
 impl Key {
-    /// What it is.
+    /// Returns the key's type, or an error if this version does not recognize it.
     pub fn of_type(&self) -> Result<KeyType, Refusal> {
         let message =
-            "a newer version of the server made this key: this node doesn't know its type";
+            "this node does not support the key's type; the key was created by a newer \
+             server version";
         let newer = Refusal::new(ErrorKind::Unimplemented, "UNSUPPORTED_OPERATION", message);
         KeyType::try_from(self.key_type).map_err(|_| newer)
     }
 
-    /// The oldest version that there is.
+    /// Returns the oldest stored version.
     pub fn oldest(&self) -> u32 {
         self.min_available.max(1)
     }
 
-    /// The oldest version whose texts may be read.
+    /// Returns the oldest version that may decrypt or verify.
     pub fn oldest_readable(&self) -> u32 {
         self.min_decryption.max(self.oldest())
     }
 
-    /// The version that makes something new, where this one was asked for; 0 is the latest.
+    /// Returns the version to encrypt or sign with. `None` and 0 select the latest.
     pub fn version_to_use(&self, asked: Option<u64>) -> Result<u32, Refusal> {
         let wrong = |problem| Err(Refusal::argument("key_version", problem));
         let asked = u32::try_from(asked.unwrap_or(0)).unwrap_or(u32::MAX);
         match asked {
             0 => Ok(self.latest),
-            version if version > self.latest => wrong("higher than the latest key version"),
-            // What couldn't be decrypted again isn't encrypted either.
+            version if version > self.latest => wrong("is higher than the latest key version"),
+            // Never encrypt with a version that could not decrypt the result.
             version if version < self.min_encryption.max(self.oldest_readable()) => {
-                wrong("less than the minimum encryption key version")
+                wrong("is less than the minimum encryption key version")
             }
             version => Ok(version),
         }
     }
 
-    /// Takes what one of its versions has made apart, `vault:v1:…`, if that may still be used.
+    /// Splits a `vault:v1:…` string into its version and payload, and checks that the version may
+    /// still be used.
     pub fn split_version<'t>(&self, text: &'t str, what: &str) -> Result<(u32, &'t str), Refusal> {
         let wrong = |problem: &str| Refusal::invalid(format!("invalid {what}: {problem}"));
         let rest = text.strip_prefix("vault:v");
         let rest = rest.ok_or_else(|| wrong("no prefix"))?;
         let (version, rest) = rest.split_once(':').ok_or_else(|| wrong("no version"))?;
         let version = version.parse::<u32>();
-        // The first texts of all counted from 0.
+        // The earliest ciphertexts numbered versions from 0.
         let version = version
-            .map_err(|_| wrong("its version is no number"))?
+            .map_err(|_| wrong("version number could not be decoded"))?
             .max(1);
         if version > self.latest {
             return Err(wrong("version is too new"));
@@ -148,19 +150,19 @@ impl Key {
         Ok((version, rest))
     }
 
-    /// Whether it is time to rotate it.
+    /// Returns whether automatic rotation is due.
     pub fn is_due(&self, now: UnixMillis) -> bool {
         let period_ms = self.auto_rotate_s.saturating_mul(1_000);
         period_ms > 0 && now.get() >= self.rotated_ms.saturating_add(period_ms)
     }
 
-    /// Whether it has as many versions as it may have.
+    /// Returns whether the key has the maximum number of versions.
     pub fn is_full(&self) -> bool {
         self.latest.saturating_sub(self.oldest()) >= KEY_VERSIONS_MAX - 1
     }
 }
 
-/// A key that a call works with, and what it has read or made of it.
+/// A key in use by a request, with a cache of the versions that the request has read or created.
 pub(super) struct LoadedKey {
     pub name: String,
     pub key: Key,
@@ -168,7 +170,7 @@ pub(super) struct LoadedKey {
 }
 
 impl LoadedKey {
-    /// The key that the path names.
+    /// Returns the key that the path names.
     pub fn find(scope: &Scope<'_>) -> Result<Option<Self>, Refusal> {
         let name = scope.segment("name").to_owned();
         let key = scope.get::<Key>(&name)?;
@@ -184,7 +186,7 @@ impl LoadedKey {
         }
     }
 
-    /// Writes the key, and whether it is among those that are rotated by themselves.
+    /// Writes the key and updates its automatic rotation index record.
     pub fn save(&self, request: &mut Request<'_>) -> Result<(), Refusal> {
         match self.key.auto_rotate_s {
             0 => request.delete::<AutoRotated>(&self.name),
@@ -193,17 +195,17 @@ impl LoadedKey {
         request.put(&self.name, &self.key)
     }
 
-    /// Makes the next version, also the first one.
+    /// Creates the next version, which may be the first.
     pub fn rotate(&mut self, request: &mut Request<'_>) -> Result<(), Refusal> {
         self.key.of_type()?;
         let material = Material::new(request, &self.name, &self.key)?;
         self.add(request, material)
     }
 
-    /// Adds a version of this material.
+    /// Adds a version with the given material.
     fn add(&mut self, request: &mut Request<'_>, material: Material) -> Result<(), Refusal> {
         if self.key.is_full() {
-            let message = format!("the key has {KEY_VERSIONS_MAX} versions: trim it first");
+            let message = format!("the key has the maximum of {KEY_VERSIONS_MAX} versions; trim it first");
             return Err(Refusal::invalid(message));
         }
         let created_ms = request.context.now.get();
@@ -218,7 +220,7 @@ impl LoadedKey {
         self.save(request)
     }
 
-    /// Writes a version as it is.
+    /// Writes a version record.
     pub fn put_version(
         &mut self,
         request: &mut Request<'_>,
@@ -230,14 +232,14 @@ impl LoadedKey {
         Ok(())
     }
 
-    /// Forgets the versions before this one.
+    /// Deletes the versions below `before`.
     pub fn trim(&mut self, request: &mut Request<'_>, before: u32) {
         for number in self.key.oldest()..before {
             request.delete::<Version>(&version_name(&self.name, number));
         }
     }
 
-    /// A version that there is.
+    /// Returns a version, which must exist.
     pub fn version(&mut self, scope: &Scope<'_>, number: u32) -> Result<&Version, Refusal> {
         if !self.versions.contains_key(&number) {
             let found = scope.get::<Version>(&version_name(&self.name, number))?;

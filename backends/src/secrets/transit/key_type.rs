@@ -1,4 +1,4 @@
-//! The types of keys, and what each of them can do.
+//! Transit key types and their capabilities.
 
 use aws_lc_rs::{
     aead::{self, AES_128_GCM, AES_256_GCM, CHACHA20_POLY1305},
@@ -13,7 +13,7 @@ use aws_lc_rs::{
     },
 };
 
-/// A type of keys. The numbers are those of OpenBao, whose backups name them.
+/// A key type. The numbers match OpenBao's, because they appear in backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 pub(super) enum KeyType {
@@ -30,7 +30,7 @@ pub(super) enum KeyType {
     Hmac = 10,
 }
 
-/// What clients call them.
+/// The API name of each type.
 const NAMES: [(KeyType, &str); 11] = [
     (KeyType::Aes256Gcm, "aes256-gcm96"),
     (KeyType::Aes128Gcm, "aes128-gcm96"),
@@ -45,7 +45,7 @@ const NAMES: [(KeyType, &str); 11] = [
     (KeyType::Hmac, "hmac"),
 ];
 
-/// All names, for the field that takes one.
+/// All type names, for the `type` field.
 pub(super) const TYPES: [&str; NAMES.len()] = {
     let (mut names, mut at) = ([""; NAMES.len()], 0);
     while at < NAMES.len() {
@@ -55,11 +55,11 @@ pub(super) const TYPES: [&str; NAMES.len()] = {
     names
 };
 
-/// A curve for ECDSA, with the digest that is as long as its numbers.
+/// An ECDSA curve, with the digest that matches its size.
 pub(super) struct Curve {
     pub name: &'static str,
     pub digest: &'static digest::Algorithm,
-    /// Bytes of a coordinate.
+    /// The size of a coordinate, in bytes.
     pub bytes: usize,
     pub sign_asn1: &'static EcdsaSigningAlgorithm,
     pub sign_fixed: &'static EcdsaSigningAlgorithm,
@@ -98,20 +98,20 @@ static P521: Curve = Curve {
 };
 
 impl KeyType {
-    /// The type of this name.
+    /// Returns the type with this API name.
     pub fn parse(name: &str) -> Option<Self> {
         let mut names = NAMES.into_iter();
         names.find(|(_, known)| *known == name).map(|(of, _)| of)
     }
 
-    /// Its name.
+    /// Returns the type's API name.
     pub fn name(self) -> &'static str {
         let mut names = NAMES.into_iter();
         let found = names.find(|(of, _)| *of == self);
         found.map_or("", |(_, name)| name)
     }
 
-    /// The cipher, for keys that encrypt with associated data.
+    /// Returns the AEAD cipher, for symmetric encryption keys.
     pub fn aead(self) -> Option<&'static aead::Algorithm> {
         match self {
             Self::Aes128Gcm => Some(&AES_128_GCM),
@@ -121,7 +121,7 @@ impl KeyType {
         }
     }
 
-    /// The curve of keys for ECDSA.
+    /// Returns the curve, for ECDSA keys.
     pub fn curve(self) -> Option<&'static Curve> {
         match self {
             Self::EcdsaP256 => Some(&P256),
@@ -131,7 +131,7 @@ impl KeyType {
         }
     }
 
-    /// The size of RSA keys.
+    /// Returns the key size, for RSA keys.
     pub fn rsa(self) -> Option<KeySize> {
         match self {
             Self::Rsa2048 => Some(KeySize::Rsa2048),
@@ -141,22 +141,22 @@ impl KeyType {
         }
     }
 
-    /// Whether its keys encrypt.
+    /// Returns whether the type supports encryption.
     pub fn encrypts(self) -> bool {
         self.aead().is_some() || self.rsa().is_some()
     }
 
-    /// Whether its keys sign.
+    /// Returns whether the type supports signing.
     pub fn signs(self) -> bool {
         self == Self::Ed25519 || self.curve().is_some() || self.rsa().is_some()
     }
 
-    /// Whether a key of its own can be derived for each context.
+    /// Returns whether the type supports key derivation.
     pub fn derives(self) -> bool {
         self == Self::Ed25519 || self.aead().is_some()
     }
 
-    /// Processor time of one use of the private key, roughly, in microseconds.
+    /// Returns the estimated CPU time of one private key operation, in microseconds.
     pub fn use_us(self) -> u64 {
         match self {
             Self::Aes128Gcm | Self::Aes256Gcm | Self::ChaCha20Poly1305 | Self::Hmac => 5,

@@ -1,4 +1,4 @@
-//! Keys are made, read, listed, configured, rotated, trimmed and deleted.
+//! The endpoints that create, read, list, configure, rotate, trim and delete keys.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
@@ -25,38 +25,39 @@ use crate::{
 pub(super) const TYPE: Field = Field::new(
     "type",
     FieldKind::Choice(&TYPES),
-    "What kind of key it is: aes256-gcm96, by default, aes128-gcm96, chacha20-poly1305, ed25519, ecdsa-p256, \
-     ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096 or hmac.",
+    "Key type: aes256-gcm96 (the default), aes128-gcm96, chacha20-poly1305, ed25519, \
+     ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096 or hmac.",
 );
 pub(super) const DERIVED: Field = Field::new(
     "derived",
     FieldKind::Bool,
-    "Whether each context has a key of its own, which is derived from this one.",
+    "Whether to derive a separate key for each context.",
 );
 pub(super) const CONVERGENT_ENCRYPTION: Field = Field::new(
     "convergent_encryption",
     FieldKind::Bool,
-    "Whether equal texts are encrypted to equal ones, under the same context. It needs `derived`.",
+    "Whether equal plaintexts with the same context produce equal ciphertexts. Requires \
+     `derived`.",
 );
 pub(super) const KEY_SIZE: Field = Field::new(
     "key_size",
     FieldKind::Number,
-    "Bytes of a key of the type hmac, 32 to 512, which needs it.",
+    "Key size in bytes, from 32 to 512. Required for type hmac, and invalid for other types.",
 );
 pub(super) const EXPORTABLE: Field = Field::new(
     "exportable",
     FieldKind::Bool,
-    "Whether the key can be exported. That can't be taken back.",
+    "Whether the key can be exported. Once enabled, this cannot be disabled.",
 );
 pub(super) const ALLOW_PLAINTEXT_BACKUP: Field = Field::new(
     "allow_plaintext_backup",
     FieldKind::Bool,
-    "Whether backups of the key are made. That can't be taken back.",
+    "Whether plaintext backups of the key are allowed. Once enabled, this cannot be disabled.",
 );
 pub(super) const AUTO_ROTATE_PERIOD: Field = Field::new(
     "auto_rotate_period",
     FieldKind::Duration,
-    "The key is rotated by itself after this time, an hour at least; 0: it isn't.",
+    "Interval between automatic rotations. Must be at least one hour, or 0 to disable them.",
 );
 pub(super) const DELETION_ALLOWED: Field = Field::new(
     "deletion_allowed",
@@ -66,27 +67,28 @@ pub(super) const DELETION_ALLOWED: Field = Field::new(
 pub(super) const MIN_DECRYPTION_VERSION: Field = Field::new(
     "min_decryption_version",
     FieldKind::Number,
-    "What older versions have made is neither decrypted nor verified.",
+    "Oldest key version that can decrypt and verify.",
 );
 pub(super) const MIN_ENCRYPTION_VERSION: Field = Field::new(
     "min_encryption_version",
     FieldKind::Number,
-    "Older versions make nothing new; 0: the latest one is meant, and others for who asks for them.",
+    "Oldest key version that can encrypt and sign. If 0, the latest version is the default \
+     and older ones can be requested.",
 );
 pub(super) const MIN_AVAILABLE_VERSION: Field = Field::new(
     "min_available_version",
     FieldKind::Number,
-    "Older versions are deleted for good.",
+    "Oldest key version to keep. Older versions are permanently deleted.",
 );
 pub(super) const DISABLE_UPSERT: Field = Field::new(
     "disable_upsert",
     FieldKind::Bool,
-    "Whether encrypt makes no keys.",
+    "If true, encrypt does not create missing keys.",
 );
 
 const AUTO_ROTATE_SECONDS_MIN: u64 = 3_600;
 
-/// What holds for all keys of a mount.
+/// The mount-wide key settings.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Settings {
     #[prost(bool, tag = "1")]
@@ -123,7 +125,7 @@ pub(super) fn read(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     shown_for(request, loaded, context.expose())
 }
 
-/// A key that is there stays as it is.
+/// Creates a key. An existing key is left unchanged.
 pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let of = request.text(&TYPE)?.unwrap_or_default();
     let of = KeyType::parse(&of).unwrap_or(KeyType::Aes256Gcm);
@@ -132,7 +134,7 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         let mut reply = shown(request, loaded)?;
         reply
             .warnings
-            .push("the key was there already, and is as it was".to_owned());
+            .push("the key already exists and was not changed".to_owned());
         return Ok(reply);
     }
     let boolean = |field| Ok::<_, Refusal>(request.boolean(field)?.unwrap_or(false));
@@ -146,12 +148,12 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         ..Key::default()
     };
     if key.derived && !of.derives() {
-        let problem = format!("keys of the type {} can't be derived", of.name());
+        let problem = format!("key type {} does not support key derivation", of.name());
         return Err(Refusal::argument(DERIVED.name, problem));
     }
     if key.convergent && (!key.derived || of.aead().is_none()) {
         let problem =
-            "convergent encryption requires derivation to be enabled, and a key that encrypts";
+            "convergent encryption requires derivation to be enabled, and an AES or ChaCha20 key";
         return Err(Refusal::argument(CONVERGENT_ENCRYPTION.name, problem));
     }
     key.key_bytes = match (of, key_bytes) {
@@ -162,7 +164,7 @@ pub(super) fn create(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         _ => {
             return Err(Refusal::argument(
                 KEY_SIZE.name,
-                "32 to 512 bytes, with the type hmac",
+                "must be 32 to 512 bytes for type hmac, and unset for other types",
             ));
         }
     };
@@ -175,7 +177,7 @@ fn auto_rotate(request: &Request<'_>) -> Result<Option<u64>, Refusal> {
     let period = request.duration(&AUTO_ROTATE_PERIOD)?;
     match period.map(|period| period.as_seconds()) {
         Some(1..AUTO_ROTATE_SECONDS_MIN) => {
-            let problem = "0 to disable, or at least an hour";
+            let problem = "must be 0 to disable, or at least an hour";
             Err(Refusal::argument(AUTO_ROTATE_PERIOD.name, problem))
         }
         seconds => Ok(seconds),
@@ -192,7 +194,7 @@ pub(super) fn rotate(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     shown(request, loaded)
 }
 
-/// Rotates those keys of a page that are due. What uses them meanwhile has the version before.
+/// Rotates the due keys in one page of the index. Until then, requests use the previous version.
 pub(super) fn rotate_due(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let page = match request.list::<AutoRotated>() {
         Err(refusal) if refusal.reason == NOT_FOUND.reason => return Ok(Reply::default()),
@@ -220,7 +222,7 @@ pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, Refusal> {
         };
         let asked = u32::try_from(asked).unwrap_or(u32::MAX).max(least);
         if asked > key.latest {
-            let problem = "higher than the latest key version";
+            let problem = "is higher than the latest key version";
             return Err(Refusal::argument(field.name, problem));
         }
         *kept = asked;
@@ -230,11 +232,11 @@ pub(super) fn configure(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     version(&MIN_DECRYPTION_VERSION, &mut min_decryption, 1)?;
     version(&MIN_ENCRYPTION_VERSION, &mut min_encryption, 0)?;
     if min_encryption > 0 && min_encryption < min_decryption {
-        let problem = "less than min_decryption_version";
+        let problem = "must not be less than min_decryption_version";
         return Err(Refusal::argument(MIN_ENCRYPTION_VERSION.name, problem));
     }
     if min_decryption < key.min_available {
-        let problem = "less than min_available_version: older versions are deleted";
+        let problem = "must not be less than min_available_version, because older versions are deleted";
         return Err(Refusal::argument(MIN_DECRYPTION_VERSION.name, problem));
     }
     (key.min_decryption, key.min_encryption) = (min_decryption, min_encryption);
@@ -257,13 +259,13 @@ pub(super) fn trim(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let asked = u32::try_from(asked).unwrap_or(u32::MAX);
     let key = &loaded.key;
     if asked < key.oldest() {
-        return wrong("lower than it is: what is deleted doesn't come back");
+        return wrong("cannot be decreased, because trimmed versions are permanently deleted");
     }
     if key.min_encryption == 0 {
         return wrong("set min_encryption_version and min_decryption_version first");
     }
     if asked > key.min_encryption.min(key.min_decryption) {
-        return wrong("higher than min_encryption_version or min_decryption_version");
+        return wrong("must not exceed min_encryption_version or min_decryption_version");
     }
     loaded.trim(request, asked);
     loaded.key.min_available = asked;
@@ -275,7 +277,7 @@ pub(super) fn delete(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let mut loaded = known(request)?;
     if !loaded.key.deletion_allowed {
         let message =
-            "deletion is not allowed for this key: its configuration has to allow it first";
+            "deletion is not allowed for this key; set deletion_allowed in its config first";
         return Err(Refusal::invalid(message));
     }
     let behind = loaded.key.latest.saturating_add(1);
@@ -289,7 +291,7 @@ fn shown(scope: &Scope<'_>, loaded: LoadedKey) -> Result<Reply, Refusal> {
     shown_for(scope, loaded, &[])
 }
 
-/// A key as clients see it. Where each context has one of its own, the public keys are those of this context.
+/// Returns a key's read response. For a derived key, the public keys are those for `context`.
 fn shown_for(scope: &Scope<'_>, mut loaded: LoadedKey, context: &[u8]) -> Result<Reply, Refusal> {
     let (key, of) = (loaded.key.clone(), loaded.key.of_type()?);
     let mut out = json!({

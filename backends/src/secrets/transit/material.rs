@@ -1,4 +1,4 @@
-//! The material of a key, and how it is made.
+//! Key material and its generation.
 
 use aws_lc_rs::{
     encoding::{AsBigEndian, AsDer, Curve25519SeedBin, Pkcs8V1Der, PublicKeyX509Der},
@@ -20,40 +20,42 @@ const MAKE: Work = Work {
     name: "transit: make a key",
     run: make,
 };
-/// Bytes of the key for HMAC that keys of all types have.
+/// The size of the HMAC key that every key type has.
 const HMAC_KEY_BYTES: usize = 32;
 
-/// What a version of a key consists of.
+/// The key material of one version.
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(super) struct Material {
-    /// PKCS#8 of ECDSA and RSA, seed and public key of Ed25519, the bytes themselves of the others.
+    /// PKCS#8 for ECDSA and RSA, the seed and public key for Ed25519, and the raw key for other
+    /// types.
     #[prost(message, required, tag = "1")]
     pub private: SecretBytes,
-    /// What messages are authenticated with.
+    /// The HMAC key.
     #[prost(message, required, tag = "2")]
     pub hmac: SecretBytes,
-    /// SubjectPublicKeyInfo of ECDSA and RSA, the 32 bytes of Ed25519.
+    /// SubjectPublicKeyInfo for ECDSA and RSA, and the 32 raw bytes for Ed25519.
     #[prost(bytes = "vec", tag = "3")]
     pub public: Vec<u8>,
 }
 
-/// What is to be made.
+/// Describes the key to generate.
 #[derive(Clone, prost::Message)]
 struct KeySpec {
     #[prost(enumeration = "KeyType", tag = "1")]
     key_type: i32,
-    /// Of keys for HMAC.
+    /// The key size, for the type `hmac`.
     #[prost(uint32, tag = "2")]
     key_bytes: u32,
-    /// Of the key: one request may make several, and no two are the same.
+    /// The key's name. It keeps the external calls distinct when one request generates several
+    /// keys.
     #[prost(string, tag = "3")]
     name: String,
 }
 
 impl Material {
-    /// Makes new material for the key of this name. It is the same in each run of the request, so that what is asked
-    /// about it is, too.
+    /// Generates material for the named key. The result is the same each time the request is
+    /// planned, so external calls that use it are not repeated.
     pub fn new(request: &Request<'_>, name: &str, key: &Key) -> Result<Self, Refusal> {
         let spec = KeySpec {
             key_type: key.key_type,
@@ -67,7 +69,8 @@ impl Material {
         Ok(Self::decode(made).map_err(|_| malformed)?)
     }
 
-    /// Of a private key in the form that is kept; `None`: it is none of this type.
+    /// Creates material from a private key in its stored form. Returns `None` if the key is invalid
+    /// for the type.
     pub fn of_private(of: KeyType, private: SecretBytes, hmac: SecretBytes) -> Option<Self> {
         let public = public_of(of, private.expose())?;
         Some(Self {
@@ -109,14 +112,14 @@ fn make(spec: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(Zeroizing::new(material.encode_to_vec()))
 }
 
-/// So many random bytes.
+/// Returns `count` random bytes.
 pub(super) fn random(count: usize) -> Option<SecretBytes> {
     let mut bytes = vec![0; count];
     rand::fill(&mut bytes).ok()?;
     Some(SecretBytes::new(bytes))
 }
 
-/// The public key of a private one; `None`: it is none of this type.
+/// Returns the public key for a private key, or `None` if the key is invalid for the type.
 fn public_of(of: KeyType, private: &[u8]) -> Option<Vec<u8>> {
     if of == KeyType::Ed25519 {
         let (seed, public) = private.split_at_checked(32)?;

@@ -1,5 +1,6 @@
-//! transit: encrypts, signs and authenticates for clients, whose keys never leave it unless they are meant to.
-//! What it makes are the texts of Vault and OpenBao, `vault:v1:…`, so keys can be taken over from there.
+//! The transit secrets engine: encrypts, signs and computes HMACs for clients, with keys that leave
+//! the server only if they are exportable. Its output uses the `vault:v1:…` format of Vault and
+//! OpenBao, so keys can be migrated from them.
 
 mod backup;
 mod backup_text;
@@ -51,7 +52,7 @@ use crate::{
     unsupported::Unsupported,
 };
 
-/// What is done with a key that is there: it writes nothing.
+/// Creates an endpoint that normally changes no state, so that a standby can serve it.
 const fn using(
     path: &'static str,
     run: Run,
@@ -102,17 +103,18 @@ pub static BACKEND: Backend = Backend {
     kind: Kind::Secrets,
     version: None,
     built_in: false,
-    help: "Encrypts, decrypts, signs, verifies and hashes what clients send, and keeps nothing of it. Keys have \
-           versions: the latest one makes what is new, older ones read what they have made.",
+    help: "Encrypts, decrypts, signs, verifies and hashes data for clients, without storing \
+         it. Keys are versioned: the latest version encrypts and signs, and older versions \
+         can still decrypt and verify.",
     endpoints: &[
-        Endpoint::new(Verb::List, "keys", list, "Lists the names of all keys."),
+        Endpoint::new(Verb::List, "keys", list, "List all keys."),
         Endpoint {
             fields: &[CONTEXT],
             ..Endpoint::new(
                 Verb::Read,
                 "keys/{name}",
                 read,
-                "Reads what a key is, when its versions were made, and its public keys.",
+                "Read a key's settings, the creation times of its versions, and its public keys.",
             )
         },
         Endpoint {
@@ -130,14 +132,15 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "keys/{name}",
                 create,
-                "Makes a key. One that is there stays as it is.",
+                "Create a key. An existing key is left unchanged.",
             )
         },
         Endpoint::new(
             Verb::Delete,
             "keys/{name}",
             delete,
-            "Deletes a key whose configuration allows it: what it has encrypted is lost.",
+            "Delete a key, if deletion_allowed is set. Its ciphertexts can no longer be \
+             decrypted.",
         ),
         Endpoint {
             fields: &[
@@ -152,7 +155,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "keys/{name}/config",
                 configure,
-                "Changes what is given of the configuration of a key.",
+                "Update a key's settings. Omitted fields keep their values.",
             )
         },
         Endpoint {
@@ -161,7 +164,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "keys/{name}/rotate",
                 rotate,
-                "Makes a new version, which encrypts and signs from now on.",
+                "Create a new key version, which is used for encryption and signing from now on.",
             )
         },
         Endpoint {
@@ -170,14 +173,14 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "keys/{name}/trim",
                 trim,
-                "Deletes old versions, which neither encrypt nor decrypt any more.",
+                "Permanently delete old versions that can no longer encrypt or decrypt.",
             )
         },
         Endpoint::new(
             Verb::Read,
             "config/keys",
             settings,
-            "Reads what holds for all keys.",
+            "Read the mount-wide key settings.",
         ),
         Endpoint {
             fields: &[DISABLE_UPSERT],
@@ -185,7 +188,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "config/keys",
                 change_settings,
-                "Changes what holds for all keys.",
+                "Update the mount-wide key settings.",
             )
         },
         Endpoint {
@@ -204,7 +207,8 @@ pub static BACKEND: Backend = Backend {
                     PARTIAL_STATUS,
                 ],
                 unsupported::ENCRYPT,
-                "Encrypts with the latest version of a key, and makes the key if there is none.",
+                "Encrypt data, by default with the key's latest version. Creates the key if \
+                 it does not exist.",
             )
         },
         using(
@@ -218,7 +222,7 @@ pub static BACKEND: Backend = Backend {
                 PARTIAL_STATUS,
             ],
             unsupported::DECRYPT,
-            "Decrypts what encrypt answered.",
+            "Decrypt a ciphertext.",
         ),
         using(
             "rewrap/{name}",
@@ -231,92 +235,94 @@ pub static BACKEND: Backend = Backend {
                 KEY_VERSION,
             ],
             unsupported::ENCRYPT,
-            "Encrypts anew, with the latest version, what an older one has encrypted; the text isn't shown.",
+            "Re-encrypt a ciphertext with the key's latest version, without revealing the \
+             plaintext.",
         ),
         using(
             "datakey/{kind}/{name}",
             datakey,
             &[BITS, CONTEXT, ASSOCIATED_DATA, KEY_VERSION],
             unsupported::ENCRYPT,
-            "Gives a new key for the client's own use, encrypted and, where kind is plaintext and not wrapped, \
-             as it is.",
+            "Generate a data key for the client. If kind is wrapped, only the encrypted key \
+             is returned; if it is plaintext, the plaintext key is returned too.",
         ),
         using(
             "sign/{name}",
             sign,
             SIGNING,
             unsupported::SIGN,
-            "Signs the input, or each of many.",
+            "Sign an input or a batch of inputs.",
         ),
         using(
             "sign/{name}/{algorithm}",
             sign,
             SIGNING,
             unsupported::SIGN,
-            "Signs, with this hash algorithm.",
+            "Sign an input, using the given hash algorithm.",
         ),
         using(
             "verify/{name}",
             verify,
             VERIFYING,
             unsupported::VERIFY,
-            "Says whether a signature or an HMAC is right.",
+            "Verify a signature or an HMAC.",
         ),
         using(
             "verify/{name}/{algorithm}",
             verify,
             VERIFYING,
             unsupported::VERIFY,
-            "Says whether a signature or an HMAC with this hash algorithm is right.",
+            "Verify a signature or an HMAC, using the given hash algorithm.",
         ),
         using(
             "hmac/{name}",
             hmac,
             AUTHENTICATING,
             unsupported::HASH,
-            "Gives the HMAC of the input.",
+            "Compute the HMAC of an input.",
         ),
         using(
             "hmac/{name}/{algorithm}",
             hmac,
             AUTHENTICATING,
             unsupported::HASH,
-            "Gives the HMAC of the input, with this hash algorithm.",
+            "Compute the HMAC of an input, using the given hash algorithm.",
         ),
         using(
             "hash",
             hash,
             HASHING,
             unsupported::HASH,
-            "Gives the hash of the input.",
+            "Compute the hash of an input.",
         ),
         using(
             "hash/{algorithm}",
             hash,
             HASHING,
             unsupported::HASH,
-            "Gives the hash of the input by this algorithm.",
+            "Compute the hash of an input, using the given algorithm.",
         ),
         using(
             "random",
             random,
             DRAWING,
             unsupported::RANDOM,
-            "Gives random bytes.",
+            "Generate random bytes.",
         ),
         using(
             "random/{source}",
             random,
             DRAWING,
             unsupported::RANDOM,
-            "Gives random bytes: so many, or from this source.",
+            "Generate random bytes. The last path segment is either a source or a byte count.",
         ),
         using(
             "random/{source}/{bytes}",
             random,
             DRAWING,
             unsupported::RANDOM,
-            "Gives so many random bytes. All sources are that of the operating system.",
+            "Generate the given number of random bytes. All sources read from the operating \
+             system.",
         ),
         Endpoint {
             unsupported: unsupported::EXPORT,
@@ -324,7 +330,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Read,
                 "export/{part}/{name}",
                 export,
-                "Reads the keys themselves: encryption-key, signing-key, hmac-key or public-key.",
+                "Export key material: encryption-key, signing-key, hmac-key or public-key.",
             )
         },
         Endpoint {
@@ -333,14 +339,15 @@ pub static BACKEND: Backend = Backend {
                 Verb::Read,
                 "export/{part}/{name}/{version}",
                 export,
-                "The same of one version, or of the latest.",
+                "Export the key material of one version, or of \"latest\".",
             )
         },
         Endpoint::new(
             Verb::Read,
             "backup/{name}",
             backup,
-            "Reads all of a key, not encrypted, as restore takes it: here, with OpenBao and, but for the type hmac, with Vault.",
+            "Return a plaintext backup of a key. It can be restored in Tenure, in OpenBao \
+             and, except for type hmac, in Vault.",
         ),
         Endpoint {
             fields: &[BACKUP.required(), FORCE, NAME],
@@ -348,7 +355,8 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "restore",
                 restore,
-                "Makes a key from a backup, also from one of OpenBao or, but for the type hmac, of Vault.",
+                "Restore a key from a backup made by Tenure, by OpenBao or, except for type \
+                 hmac, by Vault.",
             )
         },
         Endpoint {
@@ -357,7 +365,7 @@ pub static BACKEND: Backend = Backend {
                 Verb::Write,
                 "restore/{name}",
                 restore,
-                "Makes a key from a backup, under another name.",
+                "Restore a key from a backup, under the given name.",
             )
         },
     ],

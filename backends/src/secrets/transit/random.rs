@@ -1,4 +1,4 @@
-//! Random bytes.
+//! The `random` endpoint.
 
 use serde_json::json;
 use tenure_core::refusal::Refusal;
@@ -15,9 +15,9 @@ use crate::{
 pub(super) const BYTES: Field = Field::new(
     "bytes",
     FieldKind::Number,
-    "How many; 32 by default. The number in the path goes before it.",
+    "Number of bytes to generate. Defaults to 32. A count in the path takes precedence.",
 );
-/// All come from the operating system.
+/// The accepted source names. All read from the operating system.
 const SOURCES: [&str; 3] = ["platform", "seal", "all"];
 pub(super) const SOURCE: Field = Field::new(
     "source",
@@ -27,20 +27,20 @@ pub(super) const SOURCE: Field = Field::new(
 
 pub(super) fn random(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let (first, second) = (request.segment("source"), request.segment("bytes"));
-    // The source may be left out.
+    // The source segment is optional.
     let (source, bytes) = match second.is_empty() && !SOURCES.contains(&first) {
         true => ("", first),
         false => (first, second),
     };
     if !source.is_empty() && !SOURCES.contains(&source) {
-        return Err(Refusal::argument("source", "platform, seal or all"));
+        return Err(Refusal::argument("source", "must be platform, seal or all"));
     }
     let bytes = match bytes {
         "" => request.number(&BYTES)?.unwrap_or(32),
         bytes => bytes.parse().unwrap_or_default(),
     };
     if !(1..=RANDOM_BYTES_MAX).contains(&bytes) {
-        let problem = format!("a number from 1 to {RANDOM_BYTES_MAX}");
+        let problem = format!("must be 1 to {RANDOM_BYTES_MAX}");
         return Err(Refusal::argument(BYTES.name, problem));
     }
     let mut random = Zeroizing::new(vec![0; usize::try_from(bytes).unwrap_or_default()]);

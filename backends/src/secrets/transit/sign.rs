@@ -1,4 +1,4 @@
-//! sign, verify and hmac.
+//! The `sign`, `verify` and `hmac` endpoints.
 
 use base64::{
     Engine,
@@ -27,46 +27,47 @@ use crate::{
 pub(super) const HASH_ALGORITHM: Field = Field::new(
     "hash_algorithm",
     FieldKind::Choice(&SIGNED_HASHES),
-    "The hash algorithm: sha2-256, by default, or one of sha2-224, -384, -512, sha3-256, -384, -512 and sha1. \
-     Ed25519 has its own. That in the path goes before it.",
+    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512, sha3-256, \
+     sha3-384, sha3-512 or sha1. Ed25519 uses its own. An algorithm in the path takes \
+     precedence.",
 );
 pub(super) const OLD_HASH_ALGORITHM: Field = Field::new(
     "algorithm",
     FieldKind::Choice(&SIGNED_HASHES),
-    "What hash_algorithm was called before.",
+    "Deprecated name of hash_algorithm.",
 );
 pub(super) const HMAC_ALGORITHM: Field = Field::new(
     "algorithm",
     FieldKind::Choice(&HMAC_HASHES),
-    "The hash algorithm: sha2-256, by default, or one of sha2-224, -384, -512 and sha1. That in the path goes \
-     before it.",
+    "Hash algorithm: sha2-256 (the default), sha2-224, sha2-384, sha2-512 or sha1. An \
+     algorithm in the path takes precedence.",
 );
 pub(super) const PREHASHED: Field = Field::new(
     "prehashed",
     FieldKind::Bool,
-    "Whether the input is a digest of this algorithm already.",
+    "Whether the input is already hashed with the hash algorithm.",
 );
 pub(super) const SIGNATURE_ALGORITHM: Field = Field::new(
     "signature_algorithm",
     FieldKind::Choice(&["pss", "pkcs1v15"]),
-    "With RSA: pss, by default, or pkcs1v15.",
+    "RSA signature scheme: pss (the default) or pkcs1v15.",
 );
 pub(super) const MARSHALING_ALGORITHM: Field = Field::new(
     "marshaling_algorithm",
     FieldKind::Choice(&["asn1", "jws"]),
-    "How a signature is written: asn1, by default, or jws, which is URL-safe.",
+    "Signature encoding: asn1 (the default) or jws, which is URL-safe.",
 );
 pub(super) const SALT_LENGTH: Field = Field::new(
     "salt_length",
     FieldKind::Choice(&["auto", "hash", "0", "-1"]),
-    "With pss: auto (or 0), as long as can be, or hash (or -1), as long as the digest. It is found out when a \
-     signature is verified.",
+    "Salt length for pss: auto (or 0) for the maximum, or hash (or -1) for the digest \
+     length. Verification detects it automatically.",
 );
 pub(super) const SIGNATURE: Field =
-    Field::new("signature", FieldKind::Text, "What sign answered.").secret();
-pub(super) const HMAC: Field = Field::new("hmac", FieldKind::Text, "What hmac answered.").secret();
+    Field::new("signature", FieldKind::Text, "Signature returned by the sign endpoint.").secret();
+pub(super) const HMAC: Field = Field::new("hmac", FieldKind::Text, "HMAC returned by the hmac endpoint.").secret();
 
-/// What the fields of a call say of the signatures of all its items.
+/// The signature options of a request, which apply to all of its items.
 struct Options {
     of: KeyType,
     scheme: Scheme,
@@ -76,7 +77,7 @@ impl Options {
     fn read(request: &Request<'_>, loaded: &LoadedKey) -> Result<Self, Refusal> {
         let of = loaded.key.of_type()?;
         if !of.signs() {
-            let message = format!("keys of the type {} don't sign", of.name());
+            let message = format!("key type {} does not support signing", of.name());
             return Err(Refusal::invalid(message));
         }
         let names = [&HASH_ALGORITHM, &OLD_HASH_ALGORITHM];
@@ -98,8 +99,7 @@ impl Options {
         })
     }
 
-    /// What is to be done for an item. Where each context has a key of its own, the private one is needed to
-    /// verify, too.
+    /// Builds the job for an item. With a derived key, verification needs the private key too.
     fn job(
         &self,
         request: &Request<'_>,
@@ -173,7 +173,7 @@ pub(super) fn verify(request: &mut Request<'_>) -> Result<Reply, Refusal> {
     let hmacs = batch.items.iter().filter(|item| item.has(&HMAC)).count();
     let jobs = match hmacs {
         1.. if hmacs < batch.items.len() => {
-            let problem = "signatures and HMACs are verified in calls of their own";
+            let problem = "cannot mix signatures and HMACs";
             return Err(Refusal::argument(BATCH_INPUT.name, problem));
         }
         1.. => hmacs_to_verify(request, &mut loaded, &batch)?,
@@ -218,13 +218,13 @@ fn hmacs_to_verify(
     let hash = Hash::of(request, &names, &HMAC_HASHES)?;
     batch.each(|item| {
         if item.has(&SIGNATURE) {
-            let problem = "an HMAC is verified already: one of them in a call";
+            let problem = "cannot be combined with hmac";
             return Err(Refusal::argument(SIGNATURE.name, problem));
         }
         let tag = required(item.text(&HMAC)?, &HMAC)?;
         let (version, tag) = loaded.key.split_version(&tag, "HMAC")?;
         let signature = STANDARD.decode(tag);
-        let signature = signature.map_err(|_| Refusal::invalid("invalid HMAC: not base64"))?;
+        let signature = signature.map_err(|_| Refusal::invalid("invalid HMAC: could not decode base64"))?;
         let input = required(item.bytes(&INPUT)?, &INPUT)?;
         let job = hmac_job(request, loaded, (Task::VerifyHmac, version), hash, input)?;
         Ok(Job { signature, ..job })
@@ -240,7 +240,7 @@ fn hmac_job(
 ) -> Result<Job, Refusal> {
     let key = loaded.version(request, version)?.material.hmac.clone();
     if key.expose().is_empty() {
-        let message = format!("the version {version} of this key has no key for HMAC");
+        let message = format!("key version {version} has no HMAC key");
         return Err(Refusal::invalid(message));
     }
     Ok(Job {

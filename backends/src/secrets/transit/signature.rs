@@ -1,4 +1,5 @@
-//! Signatures, as their [`Scheme`] says. All but Ed25519 sign a digest of the input.
+//! Creates and verifies signatures according to a [`Scheme`]. All key types except Ed25519 sign a
+//! digest of the input.
 
 use aws_lc_rs::{
     digest::{self, Digest},
@@ -20,29 +21,29 @@ use super::{
     material::SecretBytes,
 };
 
-/// Bytes of the seed of an Ed25519 key.
+/// The size of an Ed25519 seed.
 const SEED_BYTES: usize = 32;
 
-/// How it is signed.
+/// The parameters of a signature.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Scheme {
     #[prost(enumeration = "Hash", tag = "1")]
     pub hash: i32,
-    /// With RSA: PKCS #1 v1.5 and not PSS.
+    /// For RSA: use PKCS #1 v1.5 instead of PSS.
     #[prost(bool, tag = "2")]
     pub pkcs1: bool,
-    /// With PSS: a salt as long as the digest, and not as long as can be.
+    /// For PSS: use a salt of the digest's length instead of the maximum length.
     #[prost(bool, tag = "3")]
     pub short_salt: bool,
-    /// With ECDSA: both numbers in their full length, as JWS has them, and not in ASN.1.
+    /// For ECDSA: use the fixed-length JWS encoding instead of ASN.1.
     #[prost(bool, tag = "4")]
     pub fixed: bool,
-    /// The input is a digest already.
+    /// Whether the input is already a digest.
     #[prost(bool, tag = "5")]
     pub prehashed: bool,
 }
 
-/// What is signed.
+/// Returns the bytes to sign: the input or its digest.
 fn message(job: &Job) -> SecretBytes {
     match job.key_type() == KeyType::Ed25519 || job.scheme.prehashed {
         true => job.input.clone(),
@@ -60,7 +61,7 @@ fn ed25519(job: &Job) -> Option<Ed25519KeyPair> {
     }
 }
 
-/// The public key that signatures of an Ed25519 key have in this context.
+/// Returns the public key that an Ed25519 key derives for this context.
 pub(super) fn derived_public_key(private: &SecretBytes, context: &[u8]) -> Option<Vec<u8>> {
     let job = Job {
         key: private.clone(),
@@ -70,7 +71,8 @@ pub(super) fn derived_public_key(private: &SecretBytes, context: &[u8]) -> Optio
     Some(ed25519(&job)?.public_key().as_ref().to_vec())
 }
 
-/// `None`: keys of this type don't sign such a digest. A key that is derived tells its public one.
+/// Signs the job's input. Returns `None` if the key type does not support the digest. For a derived
+/// key, also sets `public_key`.
 pub(super) fn sign(job: &Job, public_key: &mut Vec<u8>) -> Option<SecretBytes> {
     let (key, message, scheme) = (job.key.expose(), message(job), &job.scheme);
     let input = message.expose();
@@ -103,7 +105,7 @@ pub(super) fn sign(job: &Job, public_key: &mut Vec<u8>) -> Option<SecretBytes> {
     Some(SecretBytes::new(signature))
 }
 
-/// `None`: keys of this type don't sign such a digest.
+/// Verifies the job's signature. Returns `None` if the key type does not support the digest.
 pub(super) fn verify(job: &Job) -> Option<bool> {
     let (key, message, scheme) = (job.key.expose(), message(job), &job.scheme);
     let (input, signature) = (message.expose(), job.signature.as_slice());
@@ -121,7 +123,7 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
             let Ok(digest) = Digest::import_less_safe(input, algorithm) else {
                 return Some(false);
             };
-            // Signatures don't tell how long their salt is.
+            // A signature does not state its salt length, so try each.
             parameters.iter().any(|parameters| {
                 let key = UnparsedPublicKey::new(*parameters, key);
                 key.verify_digest(&digest, signature).is_ok()
@@ -138,15 +140,16 @@ pub(super) fn verify(job: &Job) -> Option<bool> {
     })
 }
 
-/// The digest as the number that ECDSA signs: its leftmost bits, as many as numbers of the curve have. So a
-/// curve takes digests of any algorithm.
+/// Converts a digest to the integer that ECDSA signs, by keeping its leftmost bits up to the
+/// curve's size. This lets a curve accept any hash algorithm.
 fn fitted(digest: &[u8], curve: &Curve) -> Option<Digest> {
     let length = curve.digest.output_len();
-    // For the number 0 anybody can make a signature.
+    // Anyone can forge a signature for the integer 0.
     if digest.is_empty() {
         return None;
     }
-    // Numbers of P-521 are longer than any digest, and longer ones can't be handed on.
+    // P-521 is wider than any digest that the library accepts, so a longer input cannot be
+    // truncated correctly.
     if digest.len() > length && curve.bytes > length {
         return None;
     }

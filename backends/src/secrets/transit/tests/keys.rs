@@ -1,11 +1,11 @@
-//! Keys and their versions.
+//! Tests of key management and key versions.
 
 use super::*;
 
 #[test]
 fn keys_of_all_types_do_what_they_say() {
     let mut world = world(1);
-    // The larger keys for RSA take seconds to make, and differ in that alone.
+    // Skip the larger RSA keys, which take seconds to generate and differ only in size.
     for key_type in crate::secrets::transit::key_type::TYPES {
         if ["rsa-3072", "rsa-4096"].contains(&key_type) {
             continue;
@@ -76,7 +76,7 @@ fn old_versions_read_until_they_may_not() {
     assert_eq!(decrypt(&mut world, "k", &made[1]), HELLO);
     assert!(configure(&mut world, json!({"min_encryption_version": 1})).is_some());
 
-    // Nothing is deleted that may still be wanted.
+    // Versions that may still be used cannot be trimmed.
     assert_eq!(trim(&mut world, 2), "INVALID_ARGUMENT");
     assert_eq!(
         configure(&mut world, json!({"min_encryption_version": 3})),
@@ -103,7 +103,7 @@ fn old_versions_read_until_they_may_not() {
     assert!(world.rows::<tenure_core::state::BackendRows>().is_empty());
 }
 
-/// So any node can answer them.
+/// This is what allows a standby to serve these endpoints.
 #[test]
 fn what_uses_a_key_writes_nothing() {
     let mut world = world(3);
@@ -137,7 +137,7 @@ fn what_uses_a_key_writes_nothing() {
         let path = path.replace("{bytes}", "8");
         let done = world.write(&format!("t/{path}"), body.clone());
         done.unwrap_or_else(|refusal| panic!("{path}: {refusal}"));
-        assert!(*world.store.records() == before, "{path} has written");
+        assert!(*world.store.records() == before, "{path} modified the store");
         asked.push(path);
     }
     assert_eq!(asked.len(), 15);
@@ -157,7 +157,7 @@ fn keys_are_rotated_by_themselves_when_they_are_due() {
     world.write("t/keys/d/config", none).unwrap();
     let versions = |world: &mut TestCluster| {
         world.run_periodic("t");
-        // What uses a key that is due doesn't wait for the next version.
+        // Using a key that is due does not trigger or wait for its rotation.
         ["a", "b", "c", "d", "often", "never"].map(|name| encrypt(world, name)[7..8].to_owned())
     };
     assert_eq!(versions(&mut world).concat(), "111111");
@@ -168,7 +168,7 @@ fn keys_are_rotated_by_themselves_when_they_are_due() {
     assert_eq!(versions(&mut world).concat(), "111121");
     world.pass(3_600);
     assert_eq!(versions(&mut world).concat(), "222131");
-    // Those that were made at the same time are not the same.
+    // Keys that are rotated in the same transaction get different material.
     let key = |world: &mut TestCluster, name: &str| {
         let keys = world.read(&format!("t/export/encryption-key/{name}"));
         text(&keys.unwrap()["keys"], "2")
@@ -195,7 +195,7 @@ fn only_what_may_leave_is_exported() {
     world
         .write("t/keys/k/config", json!({"exportable": true}))
         .unwrap();
-    // That isn't taken back.
+    // `exportable` cannot be disabled again.
     world
         .write("t/keys/k/config", json!({"exportable": false}))
         .unwrap();

@@ -1,4 +1,4 @@
-//! Keys and what is done with them, by the texts that clients send.
+//! Tests of the transit engine through its endpoints.
 
 mod keys;
 mod openbao;
@@ -6,10 +6,10 @@ mod texts;
 
 use crate::{secrets::transit::BACKEND, testing::*};
 
-/// `hello`.
+/// `hello` in base64.
 const HELLO: &str = "aGVsbG8=";
 
-/// With transit at t.
+/// Returns a cluster with transit mounted at `t`.
 fn world(seed: u64) -> TestCluster {
     let mut world = TestCluster::new(seed);
     world.mount("t", &BACKEND);

@@ -1,4 +1,5 @@
-//! What a real OpenBao 2.7.2 has made: backups of keys of each type, and texts that were made with them.
+//! Tests of backups and of compatibility with OpenBao 2.7.2. The fixture has its backups of each
+//! key type, and outputs produced with those keys.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
@@ -14,7 +15,7 @@ fn what_openbao_made_is_read_here() {
         let backup = json!({ "backup": made["backup"] });
         world.write(&format!("t/restore/{name}"), backup).unwrap();
         for check in made["checks"].as_array().unwrap() {
-            // What is done, with the key and what may follow its name.
+            // The operation, optionally followed by `|` and a path suffix after the key name.
             let done = check[0].as_str().unwrap();
             let path = match done.split_once('|') {
                 Some((verb, behind)) => format!("t/{verb}/{name}{behind}"),
@@ -95,7 +96,7 @@ fn what_is_no_backup_is_refused() {
     }
 }
 
-/// Versions that were trimmed are in no archive, and OpenBao counts on that.
+/// OpenBao expects the archive to exclude trimmed versions.
 #[test]
 fn a_backup_of_a_trimmed_key_says_where_its_archive_begins() {
     let mut world = world(4);
@@ -118,7 +119,7 @@ fn a_backup_of_a_trimmed_key_says_where_its_archive_begins() {
     let restored = world.write("t/restore/b", json!({ "backup": backup }));
     restored.unwrap();
     assert_eq!(decrypt(&mut world, "b", &sealed), HELLO);
-    // A name that no path reaches would be there for ever.
+    // A key with an invalid name could never be deleted.
     let named = STANDARD.encode(whole.replace(r#""name":"a""#, r#""name":"..""#));
     assert_eq!(
         reason(world.write("t/restore", json!({ "backup": named }))),
@@ -126,7 +127,8 @@ fn a_backup_of_a_trimmed_key_says_where_its_archive_begins() {
     );
 }
 
-/// The oldest keys had none: what anybody could make with an empty one isn't taken.
+/// The oldest keys have no HMAC key. An empty key is rejected, because anyone could forge its
+/// HMACs.
 #[test]
 fn a_version_without_a_key_for_hmac_makes_none() {
     let mut world = world(5);

@@ -1,4 +1,4 @@
-//! What is sent and what comes back.
+//! Tests of the cryptographic endpoints' inputs and outputs.
 
 use super::*;
 
@@ -10,7 +10,7 @@ fn a_key_that_is_not_there_is_made_by_its_first_use() {
     assert!(world.exists("t/encrypt/a"));
     assert_eq!(decrypt(&mut world, "a", &sealed), HELLO);
     assert!(decrypt(&mut world, "b", &sealed).contains("not found"));
-    // What is asked of the new key must be possible.
+    // A request with invalid options creates no key.
     let with = json!({"plaintext": HELLO, "context": "AAAA"});
     for asked in [
         json!({"plaintext": HELLO, "convergent_encryption": true}),
@@ -74,7 +74,8 @@ fn each_context_has_a_key_of_its_own() {
     let one = sealed("AAAA", "").unwrap();
     assert_eq!(sealed("AAAA", "").unwrap(), one);
     assert_ne!(sealed("BBBB", "").unwrap(), one);
-    // The nonce comes first: one for two sets of associated data would give the key for tags away.
+    // The nonce is the ciphertext's prefix. Reusing it with different associated data would reveal
+    // the authentication key.
     let nonce = |sealed: String| sealed["vault:v1:".len()..][..16].to_owned();
     let nonces = ["", "AAAA", "BBBB"].map(|beside| nonce(sealed("AAAA", beside).unwrap()));
     assert!(nonces[0] != nonces[1] && nonces[1] != nonces[2] && nonces[0] != nonces[2]);
@@ -134,7 +135,7 @@ fn each_of_many_has_its_own_result() {
     );
 }
 
-/// Much work at once is done elsewhere, and comes back in its order.
+/// A large batch runs in the compute pool, and its results keep their order.
 #[test]
 fn many_signatures_belong_to_their_inputs() {
     let mut world = world(5);
@@ -170,7 +171,7 @@ fn many_signatures_belong_to_their_inputs() {
     assert!(refused.unwrap_err().to_string().contains("too much work"));
 }
 
-/// Of FIPS 180 and 202.
+/// Checks digests of FIPS 180 and FIPS 202 algorithms.
 #[test]
 fn hashes_are_those_of_the_standards() {
     let mut world = world(6);
@@ -237,7 +238,7 @@ fn a_data_key_is_given_beside_its_ciphertext() {
     }
 }
 
-/// What is easily forged, or says two things at once, isn't verified.
+/// Verification rejects input that is easily forged or ambiguous.
 #[test]
 fn what_is_verified_is_whole() {
     let mut world = world(8);
@@ -273,7 +274,7 @@ fn what_is_encrypted_can_be_sent_back() {
     assert_eq!(decrypt(&mut world, "k", &sealed), plaintext);
     let longer = world.write("t/encrypt/k", json!({"plaintext": text_of(longest + 6)}));
     assert_eq!(reason(longer), "INVALID_ARGUMENT");
-    // Nor does a refused text make a key.
+    // A request without a valid plaintext creates no key.
     let none = world.write(
         "t/encrypt/none",
         json!({"batch_input": [{}, {"plaintext": "%"}]}),
