@@ -1,4 +1,4 @@
-//! Audit devices as they are configured, or asked for over the API: both are checked alike. Opens nothing.
+//! Validates audit devices, both from configuration files and from API requests. It opens no files.
 
 use std::{
     collections::BTreeMap,
@@ -9,48 +9,48 @@ use tenure_edge::config::{ConfigError, Section, as_string};
 
 use super::keys;
 
-/// By this, in the place of a path, a file is standard output.
+/// The device type, and the special file path, for standard output.
 const STDOUT: &str = "stdout";
-/// Longest name, description, path and prefix.
+/// Maximum length of a device's description and option values.
 const TEXT_BYTES_MAX: usize = 512;
 
-/// The audit of a node.
+/// A node's audit configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditConfig {
-    /// The devices, by their order in the files.
+    /// The devices, in the order of the files.
     pub devices: Vec<AuditDevice>,
-    /// `unsafe_allow_api_audit_creation`: whether the API may make further ones.
+    /// `unsafe_allow_api_audit_creation`: whether devices can be created through the API.
     pub api_creation: bool,
-    /// `allow_audit_log_prefixing`: whether lines may have a prefix.
+    /// `allow_audit_log_prefixing`: whether devices may set a line prefix.
     pub prefixing: bool,
 }
 
 /// An audit device.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditDevice {
-    /// Its name, without a slash at its end.
+    /// The device's name, without a trailing slash.
     pub path: String,
     /// `file` or `stdout`.
     pub kind: String,
-    /// For people.
+    /// A human-readable description.
     pub description: String,
-    /// Its options, as they were given.
+    /// The options, as given.
     pub options: BTreeMap<String, String>,
-    /// Where it writes; `None`: to standard output.
+    /// The log file, or `None` for standard output.
     pub file: Option<PathBuf>,
-    /// Whether a hash stands for accessors.
+    /// Whether token accessors are hashed.
     pub hmac_accessor: bool,
-    /// What each line begins with.
+    /// The prefix of each line.
     pub prefix: String,
     /// Vault's `local` flag, if a request set it. It has no effect.
     pub local: Option<bool>,
 }
 
 impl AuditDevice {
-    /// Checks what a device is to be.
+    /// Validates a device's settings.
     ///
     /// # Errors
-    /// The name of what is wrong, and what.
+    /// Returns the name of the invalid setting and the problem.
     pub fn new(
         path: &str,
         kind: &str,
@@ -63,15 +63,16 @@ impl AuditDevice {
         if tenure_core::types::Path::parse(path).is_err() {
             return wrong(
                 "path",
-                "not a name: segments without . and .., such as file",
+                "must be a valid path without . or .. segments, such as file",
             );
         }
         if !["file", STDOUT].contains(&kind) {
-            return wrong("type", "unknown backend type: file and stdout are offered");
+            return wrong("type", "unknown backend type; must be file or stdout");
         }
         let is_text = |text: &str| text.len() <= TEXT_BYTES_MAX && !text.contains(char::is_control);
         if !is_text(description) || !options.values().all(|text| is_text(text)) {
-            return wrong("options", "at most 512 bytes, without control characters");
+            return wrong("options", "the description and each option must be at most 512 bytes, without control \
+                 characters");
         }
         let mut device = Self {
             path: path.to_owned(),
@@ -87,7 +88,7 @@ impl AuditDevice {
         for (name, value) in &options {
             match (name.as_str(), value.as_str()) {
                 ("file_path", path) => file = path,
-                // Its older name, which clients still send.
+                // The older name of `file_path`, which clients still send.
                 ("path", path) => {
                     if file.is_empty() {
                         file = path;
@@ -95,20 +96,20 @@ impl AuditDevice {
                 }
                 ("hmac_accessor", "true" | "1") => {}
                 ("hmac_accessor", "false" | "0") => device.hmac_accessor = false,
-                ("hmac_accessor", _) => return wrong(name, "neither true nor false"),
+                ("hmac_accessor", _) => return wrong(name, "must be true or false"),
                 ("prefix", "") | ("log_raw", "false" | "0") | ("mode", "0600" | "600") => {}
                 ("format", "json") | ("elide_list_responses", _) => {}
                 ("prefix", prefix) if prefixing => prefix.clone_into(&mut device.prefix),
-                ("prefix", _) => return wrong(name, "needs allow_audit_log_prefixing = true"),
-                ("log_raw", _) => return wrong(name, "no secret is written in clear"),
-                ("mode", _) => return wrong(name, "0600: records are for the server's user alone"),
-                ("format", _) => return wrong(name, "json: no other is offered"),
-                _ => return wrong("options", "one of them is unknown"),
+                ("prefix", _) => return wrong(name, "requires allow_audit_log_prefixing = true"),
+                ("log_raw", _) => return wrong(name, "must be false; secrets are never logged in plain text"),
+                ("mode", _) => return wrong(name, "must be 0600; only the server's user may access the audit log"),
+                ("format", _) => return wrong(name, "must be json"),
+                _ => return wrong("options", "contains an unknown option"),
             }
         }
         match (kind, file) {
             (STDOUT, "") | ("file", STDOUT) => {}
-            (STDOUT, _) => return wrong("file_path", "standard output has none"),
+            (STDOUT, _) => return wrong("file_path", "must not be set for type stdout"),
             (_, "") => return wrong("file_path", "file_path is required"),
             (_, path) if !Path::new(path).is_absolute() => {
                 return wrong("file_path", "must be absolute");
@@ -143,7 +144,8 @@ pub(super) fn read(
         given.finish(warnings)?;
     }
     let path = path.unwrap_or_else(|| kind.to_owned());
-    // Whether lines may have a prefix, another file may say.
+    // Allow a prefix for now. Another file may set `allow_audit_log_prefixing`, so it is checked
+    // after merging.
     let device = AuditDevice::new(&path, kind, &description, options, true);
     let device = device.map_err(|(what, problem)| section.error(&what, problem))?;
     section.finish(warnings)?;

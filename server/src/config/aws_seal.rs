@@ -1,4 +1,4 @@
-//! `seal "awskms"`: a key of AWS's key management service keeps the root key.
+//! The `seal "awskms"` stanza: auto-unseal with an AWS KMS key that encrypts the root key.
 
 use tenure_backends::aws::AwsKeys;
 use tenure_edge::config::{ConfigError, Section, as_string};
@@ -11,13 +11,14 @@ use super::{
 /// `seal "awskms"`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwsKmsSeal {
-    /// `region`. Default: what is set for AWS's tools.
+    /// `region`. Defaults to the region in the AWS environment variables or configuration files.
     pub region: Option<String>,
-    /// `kms_key_id`: id, ARN or alias.
+    /// `kms_key_id`: a key ID, ARN or alias.
     pub key_id: String,
-    /// `endpoint`, if it isn't AWS's own.
+    /// `endpoint`: a custom KMS endpoint.
     pub endpoint: Option<String>,
-    /// `access_key` with `secret_key` and `session_token`. Default: what the node finds, as AWS's tools do.
+    /// `access_key`, `secret_key` and `session_token`. If `None`, the default AWS credential chain
+    /// is used.
     pub keys: Option<(String, KeySource, Option<KeySource>)>,
 }
 
@@ -41,7 +42,7 @@ pub(super) fn read(
     let key_id = key_id.map(|set| set.value).or_else(from_environment);
     let key_id = key_id.filter(|id| !id.is_empty());
     let key_id = key_id
-        .ok_or_else(|| section.error("kms_key_id", "is needed, or VAULT_AWSKMS_SEAL_KEY_ID"))?;
+        .ok_or_else(|| section.error("kms_key_id", "is required unless VAULT_AWSKMS_SEAL_KEY_ID is set"))?;
     let endpoint = endpoint.map(|set| set.value);
     let is_address = |url: &String| url.starts_with("https://") || url.starts_with("http://");
     if !endpoint.as_ref().is_none_or(is_address) {
@@ -52,7 +53,8 @@ pub(super) fn read(
         .is_some_and(|url| url.starts_with("http://"))
     {
         warnings.push(
-            "seal \"awskms\": endpoint: the root key crosses the network in plain text".to_owned(),
+            "seal \"awskms\": endpoint: TLS is not used, so the root key crosses the \
+             network in plain text".to_owned(),
         );
     }
     let keys = match (access_key, secret_key) {
@@ -60,14 +62,15 @@ pub(super) fn read(
         (Some(id), Some(secret)) => {
             if matches!(secret.value, KeySource::Inline(_)) {
                 warnings.push(format!(
-                    "{}: secret_key: it stands in the configuration: keep it in a file (file://…)",
+                    "{}: secret_key: the secret is inline in the configuration; store it in \
+                     a file and use file://…",
                     secret.origin
                 ));
             }
             Some((id.value, secret.value, session_token.map(|set| set.value)))
         }
         _ => {
-            let problem = "goes with access_key: set both, or none";
+            let problem = "must be set together with access_key";
             return Err(section.error("secret_key", problem));
         }
     };
@@ -81,10 +84,10 @@ pub(super) fn read(
 }
 
 impl AwsKmsSeal {
-    /// The keys that are configured.
+    /// Returns the configured AWS credentials, if any.
     ///
     /// # Errors
-    /// They can't be read. The text doesn't quote them.
+    /// Fails if a secret cannot be read. The message never includes the secret.
     pub fn configured_keys(&self) -> Result<Option<AwsKeys>, String> {
         let Some((id, secret, session_token)) = &self.keys else {
             return Ok(None);

@@ -1,14 +1,14 @@
-//! What differs between the configuration in force and the one that was read again. Names keys, and
-//! never shows a value.
+//! Compares the running configuration with a reloaded one. It reports only the names of changed
+//! keys, never their values.
 
 use tenure_edge::config::{ListenAddress, ListenerConfig, ListenerTls, LogConfig};
 
 use super::{Config, Listener, StorageConfig, TelemetryConfig};
 
-/// The settings that differ and that a running server can't take over: it goes on with the old ones
-/// until it is started again.
+/// Returns the changed settings that require a restart. The server keeps their old values until
+/// then.
 pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
-    // Whoever adds a setting decides here what becomes of it.
+    // Destructure exhaustively, so that each new setting needs a decision here.
     let Config {
         listeners,
         storage,
@@ -55,7 +55,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<String> {
     changed.0
 }
 
-/// The listeners that are in both, by their address.
+/// Pairs the old and new listeners that have the same address.
 pub fn pairs<'a>(
     old: &'a [Listener],
     new: &'a [Listener],
@@ -80,7 +80,7 @@ fn of_storage(changed: &mut Changed, old: &StorageConfig, new: &StorageConfig) {
         trailing_logs,
     } = new;
     let of_raft = |key: &str| format!("storage \"raft\": {key}");
-    // A temporary folder is another one each time that it is read.
+    // A temporary directory has a new path on every load.
     let is_kept = old.temporary.is_none() && temporary.is_none();
     changed.note("storage", old.temporary.is_some() != temporary.is_some());
     changed.note(of_raft("path"), is_kept && old.path != *path);
@@ -100,7 +100,7 @@ fn of_storage(changed: &mut Changed, old: &StorageConfig, new: &StorageConfig) {
 fn of_listener(changed: &mut Changed, old: &Listener, new: &Listener) {
     let Listener {
         edge,
-        // Only the first one's counts, and is looked at above.
+        // Only the first listener's value is used, and it is compared above as `cluster_listen`.
         cluster_address: _,
         unauthenticated_access,
     } = new;

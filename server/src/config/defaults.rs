@@ -1,15 +1,15 @@
-//! The values of what is not configured, each with its reason. Those of listeners are the edge's.
+//! Default values and allowed ranges of server settings. Listener defaults are in the `edge` crate.
 
 use std::time::Duration;
 
-/// Longest TTL that a configuration may set, for those who mean "never".
+/// The longest configurable TTL, which in effect means "never expires".
 pub const CENTURY: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
-/// Port of the peers: one above the client port, as in Vault.
+/// The default peer port: one above the client port, as in Vault.
 pub const CLUSTER_PORT: u16 = 8201;
-/// Lease and token TTL when nobody asks for one: Vault's 768 hours, so that moving here changes
-/// no lifetime.
+/// The default TTL of tokens and leases. It matches Vault's 768 hours, so that migrating changes no
+/// TTL.
 pub const DEFAULT_LEASE_TTL: Duration = Duration::from_secs(768 * 3600);
-/// Longest lease and token TTL: Vault's.
+/// The default maximum TTL of tokens and leases. Matches Vault.
 pub const MAX_LEASE_TTL: Duration = Duration::from_secs(768 * 3600);
 /// Interval between heartbeats.
 pub const HEARTBEAT_MS: u64 = 50;
@@ -27,19 +27,18 @@ pub const fn election_min_ms(election_max_ms: u64) -> u64 {
     }
 }
 
-/// Bounds of what the configuration accepts for these three.
+/// The allowed range of the heartbeat interval and election timeouts.
 pub const TIMING_MS: std::ops::RangeInclusive<u64> = 10..=60_000;
-/// Heartbeats that fit into the shortest election timeout, at least: fewer, and one lost packet
-/// costs a leader.
+/// Minimum number of heartbeats within the shortest election timeout. With fewer, one lost packet
+/// could trigger an election.
 pub const HEARTBEATS_PER_ELECTION_MIN: u64 = 3;
-/// Bounds of what the configuration accepts for the log bytes between snapshots.
+/// The allowed range of `snapshot_threshold_bytes`.
 pub const SNAPSHOT_THRESHOLD_BYTES_RANGE: std::ops::RangeInclusive<u64> = (1 << 20)..=(64 << 30);
-/// Bounds of what the configuration accepts for the log entries kept behind one. Entries are small or a few MiB, and lie on
-/// disk.
+/// The allowed range of `trailing_logs`. Entries are stored on disk, and each is at most a few MiB.
 pub const TRAILING_LOGS_RANGE: std::ops::RangeInclusive<u64> = 100..=1_000_000;
-/// Most nodes that a configuration may name to join.
+/// Maximum number of `retry_join` stanzas.
 pub const RETRY_JOIN_MAX: usize = 64;
-/// Most listeners.
+/// Maximum number of listeners.
 pub const LISTENERS_MAX: usize = 16;
-/// Longest cluster name.
+/// Maximum length of the cluster name.
 pub const CLUSTER_NAME_CHARS_MAX: usize = 128;

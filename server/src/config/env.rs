@@ -1,4 +1,4 @@
-//! What the environment sets: each variable goes before the files.
+//! Applies environment variables, which override the configuration files.
 
 use std::path::PathBuf;
 
@@ -26,7 +26,7 @@ pub(super) fn apply(env: &Environment, draft: &mut Draft) -> Result<(), ConfigEr
             "LOG_FORMAT" => set(&mut draft.log_format, LogFormat::parse(text), &origin),
             "RAFT_NODE_ID" => set(&mut draft.node_id_env, NodeName::parse(text), &origin),
             "RAFT_PATH" => set(&mut draft.path_env, path(text), &origin),
-            _ => Err("is documented and not read".to_owned()),
+            _ => Err("this variable is documented but not implemented".to_owned()),
         };
         set.map_err(|problem| ConfigError::Key {
             origin,

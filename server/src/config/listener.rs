@@ -1,4 +1,5 @@
-//! The `listener` stanzas: what the edge reads of them, and what only a server has.
+//! Parses `listener` stanzas: the settings shared through the `edge` crate, and the server-only
+//! ones.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use tenure_edge::config::{
 
 use super::{Listener, UnauthenticatedAccess, keys};
 
-/// A listener whose longest request time may still come from the top level.
+/// A parsed listener whose maximum request duration may still default to the top-level setting.
 #[derive(Debug)]
 pub(super) struct Draft {
     edge: ListenerDraft,
@@ -58,7 +59,8 @@ pub(super) fn read(
     })
 }
 
-/// The names are OpenBao's, and so is the default: nobody without a token.
+/// Reads the settings for unauthenticated endpoints. The key names match OpenBao's, as does the
+/// default of requiring a token.
 fn read_open_calls(
     section: &mut Section,
     warnings: &mut Vec<String>,
@@ -69,7 +71,8 @@ fn read_open_calls(
         };
         if !set.value {
             warnings.push(format!(
-                "{}: {key} is false: whoever reaches this listener can begin such attempts",
+                "{}: {key} is false, so anyone who can reach this listener can start such \
+                 an operation without a token",
                 set.origin
             ));
         }

@@ -1,6 +1,6 @@
-//! The configuration: HCL or JSON files with the stanzas that Vault's users know, merged, then
-//! overridden by the environment, then checked into types. Opens no socket and makes no folder
-//! (dev mode excepted); what comes out is valid as far as text can tell.
+//! The server configuration. HCL or JSON files with Vault's stanzas are merged, overridden by
+//! environment variables, and validated into typed settings. Loading opens no socket and creates no
+//! directory, except for dev mode and `storage "inmem"`.
 
 mod audit;
 mod aws_seal;
@@ -32,90 +32,91 @@ pub use changes::{needs_restart, pairs};
 pub use seal::{KeySource, SealStanza, StaticSeal, TransitSeal};
 pub use storage::TemporaryData;
 
-/// Everything that a node is told when it starts.
+/// A node's validated configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Where clients are served; at least one.
+    /// The client listeners. There is at least one.
     pub listeners: Vec<Listener>,
-    /// The replicated store of this node.
+    /// The node's Raft storage.
     pub storage: StorageConfig,
-    /// Where clients reach this node (`api_addr`). Told to other nodes and shown in status.
-    /// Default: the first listener's address, if it is not a wildcard.
+    /// `api_addr`: the address at which clients reach this node. It is advertised to other nodes
+    /// and shown in status. Defaults to the first listener's address, unless that is a wildcard.
     pub api_addr: ApiUrl,
-    /// Where other nodes reach this node (`cluster_addr`). Default: the host of `api_addr` with
-    /// the port of the first listener's `cluster_address`.
+    /// `cluster_addr`: the address at which other nodes reach this node. Defaults to the host of
+    /// `api_addr` and the port of the first listener's `cluster_address`.
     pub cluster_addr: HostPort,
-    /// Where the peer port listens: `cluster_address` of the first listener. Default: the
-    /// listener's address, one port up.
+    /// The bind address of the peer port: the first listener's `cluster_address`. Defaults to that
+    /// listener's address with the next port.
     pub cluster_listen: SocketAddr,
-    /// A name for people (`cluster_name`), as this node shows it. Give all nodes the same.
+    /// `cluster_name`: a display name, which should be the same on all nodes.
     pub cluster_name: Option<String>,
-    /// TTL of tokens and leases for which none was asked (`default_lease_ttl`).
+    /// `default_lease_ttl`: the TTL of tokens and leases that do not request one.
     pub default_lease_ttl: Duration,
-    /// Longest TTL of tokens and leases (`max_lease_ttl`).
+    /// `max_lease_ttl`: the maximum TTL of tokens and leases.
     pub max_lease_ttl: Duration,
-    /// The `seal` stanza: who opens this node. Without one, key shares do.
+    /// The `seal` stanza, for auto-unseal. If `None`, the node is unsealed with key shares.
     pub seal: Option<SealStanza>,
     /// `log_level` and `log_format`.
     pub log: LogConfig,
     /// The `telemetry` stanza.
     pub telemetry: TelemetryConfig,
-    /// The `audit` stanzas, and what else may be done with audits.
+    /// The `audit` stanzas and related settings.
     pub audit: AuditConfig,
-    /// What was set and does nothing, or is unwise. To be logged once telemetry runs.
+    /// Warnings about ignored or unsafe settings, to log once telemetry is initialized.
     pub warnings: Vec<String>,
 }
 
 /// A `listener` stanza.
 #[derive(Clone, Debug)]
 pub struct Listener {
-    /// What any process says of a listener.
+    /// The listener settings that the server and the agent share.
     pub edge: ListenerConfig,
-    /// `cluster_address`: where the peer port listens (only the first listener's counts).
+    /// `cluster_address`: the bind address of the peer port. Only the first listener's value is
+    /// used.
     pub cluster_address: Option<SocketAddr>,
     /// `disable_unauthed_rekey_endpoints`, `disable_unauthed_generate_root_endpoints`.
     pub unauthenticated_access: UnauthenticatedAccess,
 }
 
-/// Calls that a listener takes from callers without a token, too. None, unless it is told to.
+/// The endpoints that a listener serves without a token. All are off by default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UnauthenticatedAccess {
-    /// `disable_unauthed_rekey_endpoints = false`: those that make shares anew.
+    /// `disable_unauthed_rekey_endpoints = false`: allows the rekey endpoints.
     pub rekey: bool,
-    /// `disable_unauthed_generate_root_endpoints = false`: those that make a root token.
+    /// `disable_unauthed_generate_root_endpoints = false`: allows the generate-root endpoints.
     pub generate_root: bool,
 }
 
 /// The `storage "raft"` stanza, or `storage "inmem"`.
 #[derive(Clone, Debug)]
 pub struct StorageConfig {
-    /// `storage "inmem"` and the development server: the data folder, which goes with the last clone
-    /// of this.
+    /// The temporary data directory of `storage "inmem"` and dev mode. It is deleted when the last
+    /// clone is dropped.
     pub temporary: Option<Arc<TemporaryData>>,
-    /// `path`: the data folder. It must exist or its parent must.
+    /// `path`: the data directory. It or its parent must exist.
     pub path: PathBuf,
-    /// `node_id`: the stable name of this node. Default: the host name.
+    /// `node_id`: the node's stable name. Defaults to the host name.
     pub node_id: NodeName,
-    /// `retry_join`, repeatable: nodes to ask until one lets this node in.
+    /// The `retry_join` stanzas: nodes to contact until one admits this node.
     pub retry_join: Vec<RetryJoin>,
-    /// `join_token_required`: new nodes are let in by a join token alone.
+    /// `join_token_required`: whether new nodes can join only with a join token.
     pub join_token_required: bool,
     /// `performance { heartbeat_ms, election_min_ms, election_max_ms }`.
     pub timing: RaftTiming,
     /// `snapshot_threshold_bytes`: log bytes between snapshots.
     pub snapshot_threshold_bytes: u64,
-    /// `trailing_logs`: log entries kept behind a snapshot.
+    /// `trailing_logs`: log entries retained after a snapshot.
     pub trailing_logs: u64,
 }
 
-/// The clockwork of elections. All nodes of a cluster must have the same.
+/// Raft heartbeat and election timing. It must be the same on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftTiming {
-    /// Leader to follower, every so often.
+    /// The interval between the leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// Shortest silence before a follower stands for election.
+    /// The shortest election timeout.
     pub election_min_ms: u64,
-    /// Longest silence, and the leader's lease.
+    /// The longest election timeout, which is also the leader lease.
     pub election_max_ms: u64,
 }
 
@@ -129,29 +130,30 @@ impl Default for RaftTiming {
     }
 }
 
-/// A node to join, at least one address set.
+/// A `retry_join` stanza: a node to contact in order to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetryJoin {
-    /// `leader_peer_addr`: its peer port. When only `leader_api_addr` is set: that host, one port
-    /// above the API's, where Vault and Tenure put the peer port by default.
+    /// `leader_peer_addr`: the node's peer port. If only `leader_api_addr` is set, this is the same
+    /// host with the next port, which is the default in Vault and Tenure.
     pub peer_addr: HostPort,
-    /// `leader_api_addr`: its client port, as Vault names it.
+    /// `leader_api_addr`: the node's API address.
     pub api_addr: Option<ApiUrl>,
-    /// `join_token_file`: a file with a join token; without one the unseal quorum proves the node.
+    /// `join_token_file`: a file that contains a join token. Without one, the joining node
+    /// authenticates by being unsealed.
     pub join_token_file: Option<PathBuf>,
 }
 
 /// The `telemetry` stanza.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TelemetryConfig {
-    /// `prometheus_address`: where `/metrics` is served, in plain text. Off unless set; a bare
-    /// port (":9102") means loopback.
+    /// `prometheus_address`: the address that serves `/metrics`, without TLS. Disabled unless set.
+    /// A bare port, such as ":9102", binds to loopback.
     pub prometheus_address: Option<SocketAddr>,
 }
 
 impl Config {
-    /// Loads files and directories in order (a later file wins over an earlier one; listeners add
-    /// up), then the environment, then checks the whole.
+    /// Loads files and directories in order, applies environment variables, and validates the
+    /// result. Later files override earlier ones, except that listeners accumulate.
     pub fn load(paths: &[PathBuf], env: &Environment) -> Result<Self, ConfigError> {
         let mut draft = read::Draft::default();
         for file in source::files_of(paths)? {
@@ -162,11 +164,11 @@ impl Config {
         draft.check(env)
     }
 
-    /// The configuration of `tenure server -dev` with files beside it: what they say of lifetimes, logs and audits
-    /// counts, all else is a development server's own.
+    /// Applies configuration files to a dev server's configuration. They can set TTLs, the cluster
+    /// name, logging, telemetry and audit devices.
     ///
     /// # Errors
-    /// A file can't be read, or says something else.
+    /// Fails if a file cannot be read, or sets something that dev mode controls.
     pub fn dev_with(self, paths: &[PathBuf]) -> Result<Self, ConfigError> {
         let mut draft = read::Draft::default();
         for file in source::files_of(paths)? {
@@ -176,11 +178,11 @@ impl Config {
         draft.for_dev(self)
     }
 
-    /// The configuration of `tenure server -dev`: plain text on loopback, data in a folder of its
-    /// own that goes with it.
+    /// Returns the configuration of `tenure server -dev`: no TLS, loopback only, and a temporary
+    /// data directory.
     pub fn dev(options: &DevOptions) -> std::io::Result<Self> {
         let data = TemporaryData::new()?;
-        // Others must be told a real port, so "any" is resolved here.
+        // Resolve port 0 now, because the advertised addresses need a real port.
         let resolved = |addr: SocketAddr| match addr.port() {
             0 => std::net::TcpListener::bind(addr)?.local_addr(),
             _ => Ok(addr),
@@ -224,21 +226,22 @@ impl Config {
             telemetry: TelemetryConfig::default(),
             audit: AuditConfig::default(),
             warnings: vec![
-                "dev mode: plain text, one key share, data is gone at the end. Never in production"
+                "dev mode: TLS is disabled, there is one key share, and all data is deleted \
+                 on exit; do not use it in production"
                     .to_owned(),
             ],
         })
     }
 }
 
-/// What can be chosen in dev mode.
+/// The options of dev mode.
 #[derive(Clone, Copy, Debug)]
 pub struct DevOptions {
-    /// Where clients are served; loopback unless the operator insists.
+    /// The client listener's address. Defaults to loopback.
     pub address: SocketAddr,
-    /// The peer port on loopback; 0 for any.
+    /// The peer port on loopback, or 0 for any free port.
     pub cluster_port: u16,
-    /// Logging.
+    /// The log settings.
     pub log: LogConfig,
 }
 

@@ -1,4 +1,4 @@
-//! From stanzas to a draft, from merged drafts to a checked configuration.
+//! Parses each file into a draft, merges the drafts, and validates the result.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use super::{
     listener, seal,
 };
 
-/// What files and environment set so far.
+/// The settings read so far from files and the environment.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
     pub listeners: Vec<listener::Draft>,
@@ -41,7 +41,8 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Adds a later file: its values win, its listeners are added.
+    /// Merges a later file. Its values override earlier ones, and its listeners and audit devices
+    /// are appended.
     pub fn merge(&mut self, later: Draft) {
         fn win<T>(slot: &mut Option<T>, later: Option<T>) {
             if later.is_some() {
@@ -69,7 +70,7 @@ impl Draft {
         win(&mut self.audit_prefixing, later.audit_prefixing);
     }
 
-    /// Fills in defaults and checks what only the whole can tell.
+    /// Applies defaults and runs the checks that need the merged configuration.
     pub fn check(mut self, env: &Environment) -> Result<Config, ConfigError> {
         let request_duration = self
             .default_max_request_duration
@@ -80,20 +81,20 @@ impl Draft {
             .drain(..)
             .map(|draft| draft.build(request_duration))
             .collect();
-        // By the first that speaks TCP others reach this node.
+        // The first TCP listener determines the addresses that this node advertises.
         let mut over_tcp = listeners
             .iter()
             .filter(|one| one.edge.address.tcp().is_some());
         let Some(first) = over_tcp.next().or(listeners.first()) else {
             return Err(ConfigError::Missing {
                 key: "listener",
-                problem: "at least one listener \"tcp\" { … } is needed",
+                problem: "at least one listener \"tcp\" { … } stanza is required",
             });
         };
         if listeners.len() > defaults::LISTENERS_MAX {
             return Err(ConfigError::Missing {
                 key: "listener",
-                problem: "there are more than 16",
+                problem: "at most 16 listeners are allowed",
             });
         }
         self.warn_of(&listeners, first);
@@ -109,7 +110,7 @@ impl Draft {
         let Some(storage) = self.storage.take() else {
             return Err(ConfigError::Missing {
                 key: "storage",
-                problem: "a storage \"raft\" { path = … } stanza is needed",
+                problem: "a storage \"raft\" { path = … } stanza is required",
             });
         };
         let path = self.path_env.take().map(|set| set.value);
@@ -138,7 +139,7 @@ impl Draft {
         })
     }
 
-    /// What files may say of a development server.
+    /// Applies the settings that files may set for a dev server.
     pub fn for_dev(mut self, dev: Config) -> Result<Config, ConfigError> {
         for (key, is_set) in [
             ("listener", !self.listeners.is_empty()),
@@ -148,7 +149,7 @@ impl Draft {
             ("cluster_addr", self.cluster_addr.is_some()),
         ] {
             if is_set {
-                let problem = "a development server has its own: leave it out, or -dev";
+                let problem = "cannot be set in dev mode; remove it, or run without -dev";
                 return Err(ConfigError::Missing { key, problem });
             }
         }
@@ -171,7 +172,7 @@ impl Draft {
         })
     }
 
-    /// The audit, of which only the whole tells whether it fits together.
+    /// Builds the audit configuration, checking for conflicts between devices from all files.
     fn audit(&mut self) -> Result<AuditConfig, ConfigError> {
         let is_set = |set: &Option<Set<bool>>| set.as_ref().is_some_and(|set| set.value);
         let audit = AuditConfig {
@@ -186,7 +187,7 @@ impl Draft {
             problem,
         };
         if names.windows(2).any(|two| two[0] == two[1]) {
-            return Err(wrong("two devices have one name"));
+            return Err(wrong("two devices have the same name"));
         }
         let files = audit
             .devices
@@ -195,11 +196,11 @@ impl Draft {
         let mut files: Vec<_> = files.collect();
         files.sort();
         if files.windows(2).any(|two| two[0] == two[1]) {
-            return Err(wrong("two devices write to one file"));
+            return Err(wrong("two devices write to the same file"));
         }
         let has_prefix = |device: &AuditDevice| !device.prefix.is_empty();
         if !audit.prefixing && audit.devices.iter().any(has_prefix) {
-            return Err(wrong("prefix: needs allow_audit_log_prefixing = true"));
+            return Err(wrong("prefix: requires allow_audit_log_prefixing = true"));
         }
         Ok(audit)
     }
@@ -209,12 +210,14 @@ impl Draft {
             let address = &listener.edge.address;
             if address.tcp().is_some() && listener.edge.tls == ListenerTls::Disabled {
                 self.warnings.push(format!(
-                    "listener {address}: tls_disable is set: tokens cross the network in plain text"
+                    "listener {address}: tls_disable is set, so tokens cross the network in \
+                     plain text"
                 ));
             }
             if *address != first.edge.address && listener.cluster_address.is_some() {
                 self.warnings.push(format!(
-                    "listener {address}: cluster_address means nothing: that of listener {} counts",
+                    "listener {address}: cluster_address is ignored; only the value of \
+                     listener {} is used",
                     first.edge.address
                 ));
             }
@@ -228,26 +231,27 @@ impl Draft {
         let Some(address) = first.edge.address.tcp() else {
             return Err(ConfigError::Missing {
                 key: "api_addr",
-                problem: "is needed without a listener \"tcp\": it is told to other nodes",
+                problem: "is required without a listener \"tcp\", because it is advertised to \
+                     other nodes",
             });
         };
         let tls = first.edge.tls != ListenerTls::Disabled;
         if address.ip().is_unspecified()
             && let Some(cluster) = &self.cluster_addr
         {
-            // Who reaches the one port of this node reaches the other, too.
+            // Assume that the host which serves the peer port also serves the API.
             let at = HostPort::new(cluster.value.host(), address.port());
             let api_addr = ApiUrl::new(tls, at.map_err(|problem| derived("api_addr", problem))?);
             self.warnings.push(format!(
-                "api_addr: is not set: taken to be {api_addr}, by the host of cluster_addr"
+                "api_addr: is not set; using {api_addr}, based on the host of cluster_addr"
             ));
             return Ok(api_addr);
         }
         if address.ip().is_unspecified() {
             return Err(ConfigError::Missing {
                 key: "api_addr",
-                problem: "is needed when the listener's address is a wildcard and cluster_addr isn't \
-                          set: how do clients reach this node?",
+                problem: "is required when the listener's address is a wildcard and cluster_addr \
+                     is not set; set it to the URL at which clients reach this node",
             });
         }
         let at = HostPort::new(&address.ip().to_string(), address.port())
@@ -261,7 +265,7 @@ impl Draft {
             .as_ref()
             .map_or(defaults::MAX_LEASE_TTL, |set| set.value);
         let default = match &self.default_lease_ttl {
-            // Lowering the maximum alone lowers the default with it.
+            // If only the maximum is lowered, the default follows it.
             None => return Ok((defaults::DEFAULT_LEASE_TTL.min(max), max)),
             Some(set) => set,
         };
@@ -293,19 +297,19 @@ fn cluster_listen(first: &Listener) -> Result<SocketAddr, ConfigError> {
         problem,
     };
     let address = first.edge.address.tcp();
-    let address = address.ok_or_else(|| needed("is needed without a listener \"tcp\""))?;
-    // Port 0 (any) stays any.
+    let address = address.ok_or_else(|| needed("is required without a listener \"tcp\""))?;
+    // Port 0 requests any free port, for the peer port too.
     let port = match address.port() {
         0 => Some(0),
         port => port.checked_add(1),
     };
-    let port = port.ok_or_else(|| needed("is needed: there is no port above 65535"))?;
+    let port = port.ok_or_else(|| needed("is required when the listener uses port 65535"))?;
     Ok(SocketAddr::new(address.ip(), port))
 }
 
 /// Reads the top level of one file.
 pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, ConfigError> {
-    // The first name of this stanza.
+    // `backend` is the original name of the `storage` stanza.
     for item in &mut document.items {
         if item.key.text.eq_ignore_ascii_case("backend") {
             item.key.text = "storage".to_owned();
@@ -319,12 +323,12 @@ pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, Con
     }
     for (kind, section) in top.stanzas("storage", true)? {
         if draft.storage.is_some() {
-            return Err(section.error("type", "there is a storage stanza before it"));
+            return Err(section.error("type", "only one storage stanza is allowed"));
         }
         draft.storage = Some(storage::read(&kind, section, &mut draft.warnings)?);
     }
     for (kind, section) in top.stanzas("seal", true)? {
-        // Key shares open the node, as without a stanza.
+        // `seal "shamir"` is the same as having no seal stanza.
         if kind == "shamir" {
             section
                 .with(&keys::SEAL_SHAMIR)
@@ -332,7 +336,7 @@ pub(super) fn read(file: Arc<Path>, mut document: Document) -> Result<Draft, Con
             continue;
         }
         if draft.seal.is_some() {
-            return Err(section.error("type", "there is a seal stanza before it"));
+            return Err(section.error("type", "only one seal stanza is allowed"));
         }
         draft.seal = Some(seal::read(&kind, section, &mut draft.warnings)?);
     }
@@ -374,7 +378,7 @@ fn read_telemetry(
     let mut section = section.with(&keys::TELEMETRY);
     let address = section.parse("prometheus_address", |v| {
         let text = as_address(v)?;
-        // Metrics are plain text: a bare port stays on this machine.
+        // Metrics are served without TLS, so a bare port binds to loopback.
         let text = if text.starts_with(':') {
             format!("127.0.0.1{text}")
         } else {
@@ -386,7 +390,8 @@ fn read_telemetry(
         && !set.value.ip().is_loopback()
     {
         warnings.push(format!(
-            "{}: telemetry: prometheus_address: {} is reachable from other machines, in plain text",
+            "{}: telemetry: prometheus_address: {} is reachable from other machines, and \
+             serves metrics in plain text",
             set.origin, set.value
         ));
     }

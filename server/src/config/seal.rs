@@ -1,5 +1,5 @@
-//! The `seal` stanza: who keeps the root key, so that nodes open themselves. Without one, key shares
-//! do. Secrets in it are read when they are needed, and never shown.
+//! The `seal` stanza, which selects the auto-unseal provider. Without one, nodes are unsealed with
+//! key shares. Secrets in the stanza are read on demand and never printed.
 
 use std::{fmt, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::{aws_seal, aws_seal::AwsKmsSeal, keys};
 
-/// Bytes of the key of `seal "static"`.
+/// The key size of `seal "static"`.
 const KEY_BYTES: usize = 32;
 
 /// A `seal` stanza.
@@ -25,7 +25,7 @@ pub enum SealStanza {
     AwsKms(AwsKmsSeal),
 }
 
-/// `seal "static"`: a key beside the node.
+/// `seal "static"`: auto-unseal with a key that is stored locally.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StaticSeal {
     /// `current_key_id`.
@@ -36,38 +36,39 @@ pub struct StaticSeal {
     pub previous: Option<(String, KeySource)>,
 }
 
-/// `seal "transit"`: another server's transit engine.
+/// `seal "transit"`: auto-unseal with another server's transit engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransitSeal {
     /// `address`.
     pub address: ApiUrl,
-    /// `token`; without it VAULT_TOKEN or BAO_TOKEN.
+    /// `token`. Defaults to `VAULT_TOKEN` or `BAO_TOKEN`.
     pub token: KeySource,
     /// `key_name`.
     pub key_name: String,
-    /// `mount_path`, without slashes at its ends. Default: transit.
+    /// `mount_path`, without leading or trailing slashes. Defaults to `transit`.
     pub mount_path: String,
     /// `namespace`.
     pub namespace: Option<String>,
-    /// `disable_renewal`: someone else keeps the token alive.
+    /// `disable_renewal`: whether to leave renewing the token to another process.
     pub disable_renewal: bool,
-    /// `tls_ca_cert`: whose certificates are good. Default: the system's.
+    /// `tls_ca_cert`: the trusted CA certificates. Defaults to the system trust store.
     pub tls_ca_cert: Option<PathBuf>,
     /// `tls_client_cert` and `tls_client_key`.
     pub tls_client: Option<(PathBuf, PathBuf)>,
-    /// `tls_server_name`: the name in the certificate, if it isn't that of `address`.
+    /// `tls_server_name`: the name to verify in the certificate, if it differs from the host of
+    /// `address`.
     pub tls_server_name: Option<String>,
 }
 
-/// Where a secret of the configuration is: in a file (`file://…`), in the environment (`env://…`), or
-/// in the configuration itself.
+/// The source of a configured secret: a file (`file://…`), an environment variable (`env://…`), or
+/// an inline value.
 #[derive(Clone, PartialEq, Eq)]
 pub enum KeySource {
     /// A file.
     File(PathBuf),
-    /// A variable of the environment.
+    /// An environment variable.
     Env(String),
-    /// The text itself.
+    /// An inline value.
     Inline(Secret<String>),
 }
 
@@ -97,39 +98,39 @@ impl KeySource {
             Self::Inline(text) => Ok(Zeroizing::new(text.expose().as_bytes().to_vec())),
             Self::Env(name) => match std::env::var(name) {
                 Ok(text) => Ok(Zeroizing::new(text.into_bytes())),
-                Err(_) => Err(format!("the environment has no {name}")),
+                Err(_) => Err(format!("environment variable {name} is not set")),
             },
             Self::File(path) => {
-                let failed = |error: std::io::Error| format!("{}: {error}", path.display());
+                let failed = |error: std::io::Error| format!("failed to read {}: {error}", path.display());
                 let file = std::fs::metadata(path).map_err(failed)?;
                 if file.permissions().mode() & 0o077 != 0 {
-                    tracing::warn!(path = %path.display(), "others than its owner may use this key");
+                    tracing::warn!(path = %path.display(), "the key file is accessible to users other than its owner");
                 }
                 if file.len() > FILE_BYTES_MAX {
-                    return Err(format!("{}: too large to be a key", path.display()));
+                    return Err(format!("{}: the file is too large to be a key", path.display()));
                 }
                 std::fs::read(path).map(Zeroizing::new).map_err(failed)
             }
         }
     }
 
-    /// The secret as text, without white space around it.
+    /// Returns the secret as a trimmed string.
     ///
     /// # Errors
-    /// It can't be read, or there is none. The text doesn't quote it.
+    /// Fails if it cannot be read or is empty. The message never includes the secret.
     pub fn text(&self) -> Result<Secret<String>, String> {
         let bytes = self.bytes()?;
-        let text = std::str::from_utf8(&bytes).map_err(|_| format!("{self:?} is no text"))?;
+        let text = std::str::from_utf8(&bytes).map_err(|_| format!("{self:?} is not valid UTF-8"))?;
         match text.trim() {
             "" => Err(format!("{self:?} is empty")),
             text => Ok(Secret::new(text.to_owned())),
         }
     }
 
-    /// The secret as a key: 32 bytes, as they are or in hex or base64.
+    /// Returns the secret as a 32-byte key, which may be raw, hex or base64.
     ///
     /// # Errors
-    /// It can't be read, or is none. The text doesn't quote it.
+    /// Fails if it cannot be read or is not a valid key. The message never includes the secret.
     pub fn key(&self) -> Result<Secret<[u8; KEY_BYTES]>, String> {
         let bytes = self.bytes()?;
         let decoded = || {
@@ -140,7 +141,7 @@ impl KeySource {
         let exact = |bytes: &[u8]| bytes.try_into().ok().map(Secret::new);
         exact(&bytes)
             .or_else(|| exact(&decoded()?))
-            .ok_or_else(|| format!("{self:?} is no key of {KEY_BYTES} bytes, raw, hex or base64"))
+            .ok_or_else(|| format!("{self:?} must be a {KEY_BYTES}-byte key, in raw, hex or base64 form"))
     }
 }
 
@@ -148,7 +149,7 @@ pub(super) fn source(value: &Value) -> Result<KeySource, String> {
     as_string(value).map(KeySource::parse)
 }
 
-/// Reads a stanza of this kind.
+/// Reads a `seal` stanza of the given type.
 pub(super) fn read(
     kind: &str,
     section: Section,
@@ -172,23 +173,24 @@ fn read_static(section: Section, warnings: &mut Vec<String>) -> Result<StaticSea
     let previous_id = section.parse("previous_key_id", as_string)?;
     let previous = section.parse("previous_key", source)?;
     let current_key_id =
-        current_key_id.ok_or_else(|| section.error("current_key_id", "is needed"))?;
-    let current_key = current_key.ok_or_else(|| section.error("current_key", "is needed"))?;
+        current_key_id.ok_or_else(|| section.error("current_key_id", "is required"))?;
+    let current_key = current_key.ok_or_else(|| section.error("current_key", "is required"))?;
     let previous = match (previous_id, previous) {
         (None, None) => None,
         (Some(id), Some(key)) if id.value != current_key_id.value => Some((id.value, key.value)),
         (Some(_), Some(_)) => {
-            let problem = "must be another one than current_key_id";
+            let problem = "must differ from current_key_id";
             return Err(section.error("previous_key_id", problem));
         }
         _ => {
-            let problem = "goes with previous_key_id: set both, or none";
+            let problem = "must be set together with previous_key_id";
             return Err(section.error("previous_key", problem));
         }
     };
     if matches!(current_key.value, KeySource::Inline(_)) {
         warnings.push(format!(
-            "{}: current_key: the key stands in the configuration: keep it in a file (file://…)",
+            "{}: current_key: the key is inline in the configuration; store it in a file \
+             and use file://…",
             current_key.origin
         ));
     }
@@ -200,14 +202,15 @@ fn read_static(section: Section, warnings: &mut Vec<String>) -> Result<StaticSea
     })
 }
 
-/// Part of a path of a request: nothing that would make another path of it.
+/// Parses a value that becomes part of a request path, rejecting anything that could change the
+/// path's meaning.
 fn segment(value: &Value) -> Result<String, String> {
     let text = as_string(value)?;
     let text = text.trim_matches('/');
     let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
     let whole = text.split('/').all(|part| !matches!(part, "" | "." | ".."));
     if !whole || !text.chars().all(good) {
-        return Err("must be letters, digits, -, _, . and / between them".into());
+        return Err("must be letters, digits, -, _ and ., in segments separated by /".into());
     }
     Ok(text.to_owned())
 }
@@ -225,13 +228,14 @@ fn read_transit(section: Section, warnings: &mut Vec<String>) -> Result<TransitS
     let client_cert = section.parse("tls_client_cert", path)?;
     let client_key = section.parse("tls_client_key", path)?;
     let server_name = section.parse("tls_server_name", as_string)?;
-    let address = address.ok_or_else(|| section.error("address", "is needed"))?;
-    let key_name = key_name.ok_or_else(|| section.error("key_name", "is needed"))?;
+    let address = address.ok_or_else(|| section.error("address", "is required"))?;
+    let key_name = key_name.ok_or_else(|| section.error("key_name", "is required"))?;
     let token = match token {
         Some(set) => {
             if matches!(set.value, KeySource::Inline(_)) {
                 warnings.push(format!(
-                    "{}: token: it stands in the configuration: keep it in a file (file://…)",
+                    "{}: token: the token is inline in the configuration; store it in a \
+                     file and use file://…",
                     set.origin
                 ));
             }
@@ -241,19 +245,19 @@ fn read_transit(section: Section, warnings: &mut Vec<String>) -> Result<TransitS
             .into_iter()
             .find(|name| std::env::var_os(name).is_some())
             .map(|name| KeySource::Env(name.to_owned()))
-            .ok_or_else(|| section.error("token", "is needed, or VAULT_TOKEN"))?,
+            .ok_or_else(|| section.error("token", "is required unless VAULT_TOKEN or BAO_TOKEN is set"))?,
     };
     let tls_client = match (client_cert, client_key) {
         (None, None) => None,
         (Some(certificate), Some(key)) => Some((certificate.value, key.value)),
         _ => {
-            let problem = "goes with tls_client_cert: set both, or none";
+            let problem = "must be set together with tls_client_cert";
             return Err(section.error("tls_client_key", problem));
         }
     };
     if !address.value.is_tls() {
         warnings.push(format!(
-            "{}: address: the root key crosses the network in plain text",
+            "{}: address: TLS is not used, so the root key crosses the network in plain text",
             address.origin
         ));
     }

@@ -1,4 +1,5 @@
-//! The `storage` stanza: `raft`, or `inmem`, which Vault and OpenBao keep in memory.
+//! The `storage` stanza: `raft`, or `inmem`, which uses a temporary directory where Vault and
+//! OpenBao use memory.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,14 +11,14 @@ use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
 
 use super::{RaftTiming, RetryJoin, StorageConfig, defaults, keys};
 
-/// What `storage "inmem"` means.
+/// The warning for `storage "inmem"`.
 const INMEM: &str =
-    "storage \"inmem\": the data is in a temporary folder, and gone when the server ends";
+    "storage \"inmem\": data is stored in a temporary directory and deleted when the server exits";
 
-/// A `storage` stanza as written.
+/// A parsed `storage` stanza, before overrides and defaults are applied.
 #[derive(Debug)]
 pub(super) struct StorageDraft {
-    /// `storage "inmem"`.
+    /// Whether this is `storage "inmem"`.
     temporary: bool,
     path: Option<PathBuf>,
     node_id: Option<NodeName>,
@@ -42,7 +43,7 @@ impl StorageDraft {
         }
     }
 
-    /// Fills in what the environment and this machine say.
+    /// Applies the environment's overrides, and defaults the node ID to the host name.
     pub fn build(
         self,
         path: Option<PathBuf>,
@@ -50,7 +51,7 @@ impl StorageDraft {
         env: &Environment,
     ) -> Result<StorageConfig, ConfigError> {
         let (path, temporary) = match (path.or(self.path), self.temporary) {
-            // A path from the environment is no reason to keep what was to be forgotten.
+            // `inmem` stays temporary even if the environment sets a path.
             (_, true) => {
                 let data = TemporaryData::new().map_err(|source| ConfigError::Read {
                     path: std::env::temp_dir(),
@@ -62,7 +63,7 @@ impl StorageDraft {
             (None, false) => {
                 return Err(ConfigError::Missing {
                     key: "storage \"raft\": path",
-                    problem: "is needed (or TENURE_RAFT_PATH)",
+                    problem: "is required unless TENURE_RAFT_PATH is set",
                 });
             }
         };
@@ -73,7 +74,8 @@ impl StorageDraft {
             temporary,
             node_id: node_id.ok_or(ConfigError::Missing {
                 key: "storage \"raft\": node_id",
-                problem: "is needed (or TENURE_RAFT_NODE_ID): the host name can't be used",
+                problem: "is required because the host name cannot be used as a node ID; set it \
+                     or TENURE_RAFT_NODE_ID",
             })?,
             retry_join: self.retry_join,
             join_token_required: self.join_token_required,
@@ -97,8 +99,8 @@ pub(super) fn read(
             Ok(StorageDraft::in_memory())
         }
         _ => {
-            let problem = "only storage \"raft\" and \"inmem\" are supported: write storage \
-                           \"raft\" { path = \"…\" }, and bring the data by the API";
+            let problem = "only storage \"raft\" and \"inmem\" are supported; use storage \"raft\" { \
+                 path = \"…\" } and migrate the data through the API";
             Err(section.error("type", problem))
         }
     }
@@ -120,7 +122,7 @@ fn read_raft(section: Section, warnings: &mut Vec<String>) -> Result<StorageDraf
         retry_join.push(read_retry_join(stanza, warnings)?);
     }
     if retry_join.len() > defaults::RETRY_JOIN_MAX {
-        return Err(section.error("retry_join", "there are more than 64"));
+        return Err(section.error("retry_join", "at most 64 stanzas are allowed"));
     }
     section.finish(warnings)?;
     Ok(StorageDraft {
@@ -153,7 +155,7 @@ fn read_timing(section: Section, warnings: &mut Vec<String>) -> Result<RaftTimin
         ));
     }
     if timing.election_max_ms <= timing.election_min_ms {
-        return Err(section.error("election_max_ms", "must be above election_min_ms"));
+        return Err(section.error("election_max_ms", "must be greater than election_min_ms"));
     }
     section.finish(warnings)?;
     Ok(timing)
@@ -175,8 +177,9 @@ fn read_retry_join(section: Section, warnings: &mut Vec<String>) -> Result<Retry
             HostPort::new(at.host(), port).map_err(|e| section.error("leader_api_addr", e))?
         }
         (None, None) => {
-            let missing = section.error("leader_peer_addr", "is needed, or leader_api_addr");
-            // What stands there in its place says more.
+            let missing = section.error("leader_peer_addr", "is required unless leader_api_addr is set");
+            // Report an unsupported key such as `auto_join` first, because that error is more
+            // helpful.
             section.finish(warnings)?;
             return Err(missing);
         }
@@ -189,7 +192,7 @@ fn read_retry_join(section: Section, warnings: &mut Vec<String>) -> Result<Retry
     })
 }
 
-/// A data folder that is deleted when this is dropped.
+/// A data directory that is deleted on drop.
 #[derive(Debug)]
 pub struct TemporaryData(tempfile::TempDir);
 
@@ -199,7 +202,7 @@ impl TemporaryData {
         Ok(Self(folder))
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         self.0.path()
     }

@@ -1,4 +1,4 @@
-//! Tables of good and bad configurations.
+//! Table-driven tests of valid and invalid configurations.
 
 mod field;
 
@@ -75,7 +75,7 @@ fn a_whole_configuration() {
     assert_eq!(listener.edge.limits.connections_max, 100);
     assert_eq!(listener.edge.health_address.unwrap().port(), 8202);
     let ListenerTls::Files(tls) = &listener.edge.tls else {
-        panic!("TLS is on")
+        panic!("expected TLS to be enabled")
     };
     assert_eq!(tls.min_version, TlsVersion::Tls13);
     assert_eq!(
@@ -133,7 +133,7 @@ fn the_json_form_is_the_same() {
     assert_eq!(
         config.default_lease_ttl,
         Duration::from_secs(3600),
-        "lowered with the maximum"
+        "the default follows the lowered maximum"
     );
     assert_eq!(config.cluster_addr.to_string(), "127.0.0.1:8201");
     assert_eq!(config.api_addr.to_string(), "http://127.0.0.1:8200");
@@ -173,7 +173,7 @@ fn files_merge_and_the_environment_wins() {
     assert_eq!(
         config.cluster_addr.to_string(),
         "v:2",
-        "an empty variable is not set"
+        "an empty variable counts as unset"
     );
     assert_eq!(config.storage.node_id.as_str(), "n");
     assert_eq!(config.storage.path, Path::new("/p"));
@@ -228,21 +228,21 @@ fn bad_input_is_refused_with_key_and_line() {
             top("seal \"azurekeyvault\" { }"),
             "only seal \"static\", seal \"transit\" and seal \"awskms\"",
         ),
-        (top("seal \"awskms\" { }"), "kms_key_id: is needed"),
+        (top("seal \"awskms\" { }"), "kms_key_id: is required"),
         (
             top("seal \"awskms\" {\n kms_key_id = \"k\"\n access_key = \"a\"\n}"),
-            "secret_key: goes with",
+            "secret_key: must be set together with",
         ),
         (
             top("seal \"awskms\" {\n kms_key_id = \"k\"\n endpoint = \"kms\"\n}"),
             "endpoint: must begin with https",
         ),
-        (top("seal \"static\" { }"), "current_key_id: is needed"),
+        (top("seal \"static\" { }"), "current_key_id: is required"),
         (
             top(
                 "seal \"static\" {\n current_key_id = \"a\"\n current_key = \"k\"\n previous_key = \"p\"\n}",
             ),
-            "previous_key: goes with",
+            "previous_key: must be set together with",
         ),
         (
             top("seal \"transit\" {\n address = \"ftp://x\"\n}"),
@@ -262,7 +262,7 @@ fn bad_input_is_refused_with_key_and_line() {
         ),
         (
             top("backend \"raft\" { }"),
-            "there is a storage stanza before",
+            "only one storage stanza is allowed",
         ),
         (
             top("ha_storage \"consul\" { }"),
@@ -285,7 +285,7 @@ fn bad_input_is_refused_with_key_and_line() {
         ),
         (
             top("storage \"raft\" { path = \"/e\" }"),
-            "there is a storage stanza before",
+            "only one storage stanza is allowed",
         ),
         (
             format!("{PLAIN}storage \"file\" {{\n path = \"/d\"\n}}"),
@@ -314,13 +314,13 @@ fn bad_input_is_refused_with_key_and_line() {
         ),
         (
             format!("{RAFT}listener \"unix\" {{ address = \"/s\" }}"),
-            "cluster_address: is needed without a listener \"tcp\"",
+            "cluster_address: is required without a listener \"tcp\"",
         ),
         (
             format!(
                 "{RAFT}listener \"unix\" {{\n address = \"/s\"\n cluster_address = \"127.0.0.1:1\"\n}}"
             ),
-            "api_addr: is needed without a listener \"tcp\"",
+            "api_addr: is required without a listener \"tcp\"",
         ),
         (
             listener("address = \"{{ GetPrivateInterfaces | math `address` `+1` }}:8200\""),
@@ -355,7 +355,7 @@ fn bad_input_is_refused_with_key_and_line() {
         ),
         (
             listener("address = \"0.0.0.0:8200\""),
-            "api_addr: is needed",
+            "api_addr: is required",
         ),
         (
             listener("address = \"nowhere\""),
@@ -374,7 +374,7 @@ fn bad_input_is_refused_with_key_and_line() {
         (storage("node_id = \" a\""), "node_id"),
         (
             storage("cluster_addr = \"a:1\""),
-            "write it at the top of the file",
+            "set it at the top level",
         ),
         (
             storage("performance { heartbeat_ms = 300 }"),
@@ -382,15 +382,15 @@ fn bad_input_is_refused_with_key_and_line() {
         ),
         (
             storage("performance {\n election_min_ms = 1200\n }"),
-            "election_max_ms: must be above",
+            "election_max_ms: must be greater than",
         ),
         (
             storage("retry_join { }"),
-            "retry_join: leader_peer_addr: is needed",
+            "retry_join: leader_peer_addr: is required",
         ),
         (
             storage("retry_join { auto_join = \"provider=aws\" }"),
-            "retry_join: auto_join: not supported: write one retry_join for each node",
+            "retry_join: auto_join: not supported: add one retry_join stanza for each node",
         ),
         (storage("retry_join = 5"), "must be a stanza"),
         (storage("snapshot_threshold_bytes = 1"), "is not between"),
@@ -418,7 +418,7 @@ fn files_that_are_none() {
     assert!(missing.to_string().contains("cannot be read"));
     let big = format!("# {}", "x".repeat(2 << 20));
     assert!(error(&[("a.hcl", &big)]).contains("larger than"));
-    // A parser must not be brought down by depth.
+    // Deep nesting must not overflow the parser's stack.
     let deep = format!("a = {}{}", "[".repeat(50_000), "]".repeat(50_000));
     assert!(load_in(&[("a.hcl", &deep)], &env).is_err());
     let deep = format!("{{\"a\": {}{}}}", "[".repeat(50_000), "]".repeat(50_000));
@@ -540,7 +540,7 @@ fn data_in_memory_is_in_a_folder_that_goes() {
         config
             .warnings
             .iter()
-            .any(|warning| warning.contains("gone"))
+            .any(|warning| warning.contains("deleted when the server exits"))
     );
     drop(config);
     assert!(!path.exists());
@@ -564,7 +564,7 @@ fn a_seal_stanza_and_where_its_secrets_are() {
         );
         match load(&format!("{FULL}{stanza}")).unwrap().seal.unwrap() {
             SealStanza::Static(stanza) => stanza,
-            _ => panic!("another stanza"),
+            _ => panic!("unexpected seal type"),
         }
     };
     let hex_of = hex::encode(key);
@@ -581,7 +581,7 @@ fn a_seal_stanza_and_where_its_secrets_are() {
     assert!(with("file:///no/such/file").current_key.key().is_err());
     let (id, previous) = short.previous.unwrap();
     assert!(id == "b" && previous.key().is_err());
-    // What is in the configuration itself isn't shown.
+    // Debug output must not include inline secrets.
     let shown = format!(
         "{:?}",
         load(&format!(
@@ -600,6 +600,6 @@ fn a_seal_stanza_and_where_its_secrets_are() {
             assert!(stanza.disable_renewal && stanza.address.is_tls());
             assert_eq!(stanza.token.text().unwrap().expose(), "hvs.canary");
         }
-        _ => panic!("another stanza"),
+        _ => panic!("unexpected seal type"),
     }
 }

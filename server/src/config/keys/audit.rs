@@ -6,72 +6,74 @@ use tenure_edge::config::keys::{PATH, TEXT, Table, Takes, key, none};
 /// `audit "file" "name"`, `audit "stdout" "name"`.
 pub const AUDIT: Table = Table {
     stanza: "audit \"file\" \"name\"",
-    about: "An audit device of this node: every call is recorded there, or refused (`docs/audit.md`). \
-            `audit \"stdout\" \"name\"` writes to standard output. Give all nodes the same ones: the name decides \
-            what stands for a value. SIGHUP reads them again and opens the files anew.",
+    about: "An audit device on this node. Every request is recorded, or else rejected \
+         (`docs/audit.md`). `audit \"stdout\" \"name\"` writes to standard output. Configure \
+         the same devices on all nodes, because a device's name determines its HMAC key. \
+         SIGHUP reloads the devices and reopens their files.",
     keys: &[
-        key("description", TEXT, none, "For people."),
+        key("description", TEXT, none, "Human-readable description of the device."),
         key(
             "path",
             TEXT,
-            || "the name, or else the type".into(),
-            "The device's name, where it isn't written behind the type.",
+            || "the stanza's name, or else its type".into(),
+            "Name of the device, if it is not given as a label after the type.",
         ),
         key(
             "options",
             Takes::Stanza,
             none,
-            "What is special about the device.",
+            "Options of the device.",
         ),
     ],
     foreign: &[(
         "local",
-        Ignored("devices are a node's own: each reads them from its configuration"),
+        Ignored("each node loads its own audit devices from its configuration"),
     )],
 };
 
 /// `options` of an audit device.
 pub const AUDIT_OPTIONS: Table = Table {
     stanza: "audit \"file\" \"name\": options",
-    about: "What is special about an audit device.",
+    about: "Options of an audit device.",
     keys: &[
         key(
             "file_path",
             PATH,
             none,
-            "Needed for type `file`: an absolute path in a folder that exists. Made for the server's user alone \
-             (0600), and appended to. `stdout` stands for standard output.",
+            "Absolute path of the log file, in an existing directory. Required for type \
+             `file`. The file is created with mode 0600 and appended to. `stdout` selects \
+             standard output.",
         ),
         key(
             "hmac_accessor",
             Takes::Flag,
             || "true".into(),
-            "Whether a hash stands for the accessors of tokens, too.",
+            "Hash token accessors too.",
         ),
         key(
             "prefix",
             TEXT,
             none,
-            "What each line begins with. Only with `allow_audit_log_prefixing`.",
+            "Prefix for each line. Requires `allow_audit_log_prefixing`.",
         ),
     ],
     foreign: &[
         (
             "log_raw",
-            RefusedUnlessFalse("no secret is written in clear"),
+            RefusedUnlessFalse("secrets are never logged in plain text"),
         ),
         (
             "mode",
-            RefusedUnless("0600", "records are for the server's user alone"),
+            RefusedUnless("0600", "only the server's user may access the audit log"),
         ),
         (
             "format",
-            RefusedUnless("json", "records are JSON, one a line"),
+            RefusedUnless("json", "records are always JSON, one per line"),
         ),
-        ("elide_list_responses", Ignored("long lists are always cut")),
+        ("elide_list_responses", Ignored("long lists are always truncated")),
         (
             "address",
-            Refused("have the lines fetched: write to a file, or to standard output"),
+            Refused("write to a file or to standard output, and use a log collector"),
         ),
     ],
 };

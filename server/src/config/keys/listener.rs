@@ -1,4 +1,4 @@
-//! The keys of listeners that only a server has, behind those that every process has.
+//! The server-only listener keys, appended to the keys that the server and the agent share.
 
 use tenure_edge::config::keys::Foreign::{Ignored, RefusedUnless, RefusedUnlessFalse};
 use tenure_edge::config::keys::{
@@ -25,25 +25,25 @@ pub const SOCKET: Table = Table {
     ..keys::SOCKET
 };
 
-/// What the listeners of an agent have.
+/// Keys that apply only to an agent's listeners.
 const OF_AGENTS: ForeignKeys = &[
     (
         "require_request_header",
-        RefusedUnlessFalse("requests are taken without X-Vault-Request, too"),
+        RefusedUnlessFalse("the server does not require the X-Vault-Request header"),
     ),
     (
         "role",
-        RefusedUnless("default", "a listener serves clients"),
+        RefusedUnless("default", "server listeners serve only the client API"),
     ),
-    ("agent_api", Ignored("it is for an agent")),
+    ("agent_api", Ignored("it applies only to an agent")),
 ];
 
 const TCP: &[Key] = &[
     key(
         "cluster_address",
         ADDRESS,
-        || "`address`, one port up".into(),
-        "Where other nodes are served; that of the first `listener \"tcp\"` counts.",
+        || "`address`, with the next port".into(),
+        "Address to listen on for other nodes. Only the first `listener \"tcp\"`'s value is used.",
     ),
     REKEY,
     GENERATE_ROOT,
@@ -53,8 +53,8 @@ const UNIX: &[Key] = &[
     key(
         "cluster_address",
         ADDRESS,
-        || "needed, without a `listener \"tcp\"`".into(),
-        "Where other nodes are served. Counts where there is no `listener \"tcp\"`.",
+        || "required without a `listener \"tcp\"`".into(),
+        "Address to listen on for other nodes. Used only if there is no `listener \"tcp\"`.",
     ),
     REKEY,
     GENERATE_ROOT,
@@ -64,12 +64,13 @@ const REKEY: Key = key(
     "disable_unauthed_rekey_endpoints",
     Takes::Flag,
     || "true".into(),
-    "With `false`, whoever reaches this listener can begin to make key shares anew.",
+    "If `false`, anyone who can reach this listener can start a rekey without a token.",
 );
 
 const GENERATE_ROOT: Key = key(
     "disable_unauthed_generate_root_endpoints",
     Takes::Flag,
     || "true".into(),
-    "With `false`, whoever reaches this listener can begin to make a root token.",
+    "If `false`, anyone who can reach this listener can start root token generation without \
+     a token.",
 );

@@ -1,5 +1,5 @@
-//! Every key that a server's configuration may hold, in one table for each stanza. `docs/configuration.md`
-//! is made of it. Reads nothing.
+//! Declares every server configuration key, in one table per stanza. `docs/configuration.md` is
+//! generated from these tables.
 
 mod audit;
 mod listener;
@@ -33,12 +33,12 @@ pub const TABLES: &[&Table] = &[
     &AUDIT_OPTIONS,
 ];
 
-/// A variable of the environment that goes before the files. Each is known as `TENURE_…`, `BAO_…` and
-/// `VAULT_…`; the first that is set and not empty counts.
+/// An environment variable that overrides the files. Each can have the prefix `TENURE_`, `BAO_` or
+/// `VAULT_`; the first that is set and not empty is used.
 #[derive(Debug)]
 pub struct Variable {
-    /// What follows the prefix.
+    /// The name without its prefix.
     pub name: &'static str,
-    /// The key that it stands for, with its stanza.
+    /// The key that it overrides, including the stanza.
     pub key: &'static str,
 }

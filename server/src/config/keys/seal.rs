@@ -1,37 +1,37 @@
-//! The keys of the seal stanzas, and of `telemetry`.
+//! The keys of the `seal` and `telemetry` stanzas.
 
 use tenure_edge::config::keys::Foreign::{Ignored, Refused, RefusedUnlessFalse};
 use tenure_edge::config::keys::{
     ADDRESS, ForeignKeys, PATH, SECRET, TEXT, Table, Takes, URL, key, needed, no, none,
 };
 
-const NO_PLUGINS: &str = "Tenure runs no plugins";
-const SINKS: &str = "no metrics are sent there: set prometheus_address, and have them fetched";
-const HEALTH_CHECKS: &str = "the seal is asked when it is needed";
+const NO_PLUGINS: &str = "Tenure does not support plugins";
+const SINKS: &str = "metrics are not pushed; set prometheus_address and scrape them";
+const HEALTH_CHECKS: &str = "the seal provider is contacted only when needed";
 
 /// `seal "static"`.
 pub const SEAL_STATIC: Table = Table {
     stanza: "seal \"static\"",
-    about: "A key beside the node opens it.",
+    about: "Auto-unseal with a locally stored key.",
     keys: &[
-        key("current_key_id", TEXT, needed, "A name for the key."),
+        key("current_key_id", TEXT, needed, "Identifier of the current key."),
         key(
             "current_key",
             SECRET,
             needed,
-            "32 bytes, as they are or in hex or base64.",
+            "The current 32-byte key, in raw, hex or base64 form.",
         ),
         key(
             "previous_key_id",
             TEXT,
             none,
-            "The key before it, while it is being changed.",
+            "Identifier of the previous key, during a key change.",
         ),
         key(
             "previous_key",
             SECRET,
             none,
-            "The key before it, while it is being changed.",
+            "The previous key, during a key change.",
         ),
     ],
     foreign: SEAL_OF_OTHERS,
@@ -40,42 +40,42 @@ pub const SEAL_STATIC: Table = Table {
 /// `seal "transit"`.
 pub const SEAL_TRANSIT: Table = Table {
     stanza: "seal \"transit\"",
-    about: "The transit engine of another server opens this node.",
+    about: "Auto-unseal with the transit engine of another server.",
     keys: &[
-        key("address", URL, needed, "That server."),
+        key("address", URL, needed, "URL of the transit server."),
         key(
             "token",
             SECRET,
             || "`VAULT_TOKEN` or `BAO_TOKEN`".into(),
-            "A token that may encrypt and decrypt with the key.",
+            "Token that may encrypt and decrypt with the key.",
         ),
-        key("key_name", TEXT, needed, "The key."),
+        key("key_name", TEXT, needed, "Name of the transit key."),
         key(
             "mount_path",
             TEXT,
             || "transit".into(),
-            "Where the engine is mounted.",
+            "Mount path of the transit engine.",
         ),
-        key("namespace", TEXT, none, "Its namespace."),
+        key("namespace", TEXT, none, "Namespace of the transit engine."),
         key(
             "disable_renewal",
             Takes::Flag,
             no,
-            "Somebody else keeps the token alive.",
+            "Do not renew the token, because another process renews it.",
         ),
         key(
             "tls_ca_cert",
             PATH,
-            || "the system's".into(),
-            "Whose certificates are good.",
+            || "the system trust store".into(),
+            "PEM file with the CA certificates that verify the transit server.",
         ),
-        key("tls_client_cert", PATH, none, "A certificate to show."),
-        key("tls_client_key", PATH, none, "Its private key."),
+        key("tls_client_cert", PATH, none, "PEM file with the client certificate."),
+        key("tls_client_key", PATH, none, "PEM file with the client certificate's private key."),
         key(
             "tls_server_name",
             TEXT,
             || "the host of `address`".into(),
-            "The name in the server's certificate.",
+            "Name to verify in the server's certificate.",
         ),
     ],
     foreign: SEAL_OF_OTHERS,
@@ -84,43 +84,44 @@ pub const SEAL_TRANSIT: Table = Table {
 /// `seal "awskms"`.
 pub const SEAL_AWSKMS: Table = Table {
     stanza: "seal \"awskms\"",
-    about: "A key of AWS's key management service opens this node, for whoever may encrypt and decrypt with it.",
+    about: "Auto-unseal with an AWS KMS key. The node's AWS credentials must allow encrypting \
+         and decrypting with it.",
     keys: &[
         key(
             "kms_key_id",
             TEXT,
             || "`VAULT_AWSKMS_SEAL_KEY_ID`".into(),
-            "Id, ARN or alias of the key.",
+            "ID, ARN or alias of the KMS key.",
         ),
         key(
             "region",
             TEXT,
-            || "`AWS_REGION`, or that of AWS's files, or us-east-1".into(),
-            "The region of the key.",
+            || "`AWS_REGION`, or the region in the AWS configuration files, or us-east-1".into(),
+            "AWS region of the key.",
         ),
         key(
             "endpoint",
             URL,
-            || "`AWS_KMS_ENDPOINT`, or AWS's own".into(),
-            "Where the service is.",
+            || "`AWS_KMS_ENDPOINT`, or the AWS endpoint".into(),
+            "Custom KMS endpoint.",
         ),
         key(
             "access_key",
             TEXT,
-            || "what AWS's tools find: environment, files, web identity, pod, machine".into(),
-            "Id of an access key.",
+            || "the AWS credential chain: environment, files, web identity, pod, instance".into(),
+            "AWS access key ID.",
         ),
         key(
             "secret_key",
             SECRET,
             none,
-            "The secret that belongs to `access_key`.",
+            "Secret access key for `access_key`.",
         ),
         key(
             "session_token",
             SECRET,
             none,
-            "What temporary keys are shown with.",
+            "Session token for temporary credentials.",
         ),
     ],
     foreign: SEAL_OF_OTHERS,
@@ -129,7 +130,7 @@ pub const SEAL_AWSKMS: Table = Table {
 /// `seal "shamir"`.
 pub const SEAL_SHAMIR: Table = Table {
     stanza: "seal \"shamir\"",
-    about: "Key shares open the node, as without a stanza.",
+    about: "Unseal with key shares. This is the same as having no `seal` stanza.",
     keys: &[],
     foreign: SEAL_OF_OTHERS,
 };
@@ -137,32 +138,33 @@ pub const SEAL_SHAMIR: Table = Table {
 /// `telemetry`.
 pub const TELEMETRY: Table = Table {
     stanza: "telemetry",
-    about: "Metrics.",
+    about: "Metrics settings.",
     keys: &[key(
         "prometheus_address",
         ADDRESS,
         none,
-        "Where `/metrics` is served, in plain text. `\":9200\"` means this machine alone.",
+        "Address that serves `/metrics`, without TLS. A bare port, such as `\":9200\"`, \
+         binds to loopback.",
     )],
     foreign: TELEMETRY_OF_OTHERS,
 };
 
-/// What Vault and OpenBao know there, and Tenure has no use for.
+/// Seal keys of Vault and OpenBao that Tenure ignores or rejects.
 const SEAL_OF_OTHERS: ForeignKeys = &[
     (
         "disabled",
-        RefusedUnlessFalse("a cluster keeps the seal that it was initialised with"),
+        RefusedUnlessFalse("a cluster keeps the seal type that it was initialized with"),
     ),
     (
         "tls_skip_verify",
-        RefusedUnlessFalse("whoever answers would be given the root key: set tls_ca_cert"),
+        RefusedUnlessFalse("an unverified server could obtain the root key; set tls_ca_cert instead"),
     ),
-    ("priority", Ignored("there is one seal")),
-    ("name", Ignored("there is one seal")),
-    ("purpose", Refused("there is one seal")),
+    ("priority", Ignored("only one seal is supported")),
+    ("name", Ignored("only one seal is supported")),
+    ("purpose", Refused("only one seal is supported")),
     (
         "key_id_prefix",
-        Ignored("the ciphertext names its key itself"),
+        Ignored("the ciphertext identifies its own key"),
     ),
     ("health_check_enabled", Ignored(HEALTH_CHECKS)),
     ("health_check_timeout", Ignored(HEALTH_CHECKS)),
@@ -171,22 +173,22 @@ const SEAL_OF_OTHERS: ForeignKeys = &[
     ("plugin", Refused(NO_PLUGINS)),
 ];
 
-/// What Vault and OpenBao know there, and Tenure has no use for.
+/// Telemetry keys of Vault and OpenBao that Tenure ignores.
 const TELEMETRY_OF_OTHERS: ForeignKeys = &[
     (
         "prometheus_retention_time",
-        Ignored("metrics are kept as long as the process lives"),
+        Ignored("metrics are retained for the lifetime of the process"),
     ),
     (
         "disable_hostname",
-        Ignored("metrics never carry the host name"),
+        Ignored("metrics never include the host name"),
     ),
     (
         "enable_hostname_label",
-        Ignored("let the scraper add the instance"),
+        Ignored("add the instance label in the scraper"),
     ),
     ("usage_gauge_period", Ignored("gauges are always current")),
-    ("maximum_gauge_cardinality", Ignored("labels are bounded")),
+    ("maximum_gauge_cardinality", Ignored("label cardinality is already bounded")),
     (
         "lease_metrics_epsilon",
         Ignored("leases are counted exactly"),
@@ -197,18 +199,18 @@ const TELEMETRY_OF_OTHERS: ForeignKeys = &[
     ),
     (
         "add_lease_metrics_namespace_labels",
-        Ignored("there are no namespaces"),
+        Ignored("Tenure has no namespaces"),
     ),
     (
         "add_mount_point_rollback_metrics",
-        Ignored("there are no rollbacks"),
+        Ignored("Tenure has no rollback manager"),
     ),
-    ("filter_default", Ignored("filter in the scraper")),
-    ("prefix_filter", Ignored("filter in the scraper")),
-    ("metrics_prefix", Ignored("names begin with tenure_")),
+    ("filter_default", Ignored("filter metrics in the scraper")),
+    ("prefix_filter", Ignored("filter metrics in the scraper")),
+    ("metrics_prefix", Ignored("metric names always start with tenure_")),
     (
         "unauthenticated_metrics_access",
-        Ignored("who reaches prometheus_address reads metrics"),
+        Ignored("anyone who can reach prometheus_address can read metrics"),
     ),
     ("statsd_address", Ignored(SINKS)),
     ("statsite_address", Ignored(SINKS)),

@@ -9,39 +9,40 @@ use tenure_raft::options::{ENTRIES_KEPT, SNAPSHOT_LOG_BYTES};
 use crate::config::defaults;
 
 const TIMING: Takes = Takes::Number(*defaults::TIMING_MS.start(), *defaults::TIMING_MS.end());
-const RAFT_TUNING: &str = "Tenure's store has other knobs: see the performance stanza";
-const AUTOPILOT: &str = "learners become voters when they have caught up";
-const PINNED: &str = "nodes know each other by pinned keys";
-const AT_THE_TOP: &str = "write it at the top of the file";
+const RAFT_TUNING: &str = "Tenure's Raft storage has different settings; see the performance stanza";
+const AUTOPILOT: &str = "Tenure has no autopilot; learners become voters once they catch up";
+const PINNED: &str = "nodes authenticate each other with pinned keys";
+const AT_THE_TOP: &str = "set it at the top level of the file";
 
 /// `storage "raft"`.
 pub const RAFT: Table = Table {
     stanza: "storage \"raft\"",
-    about: "The replicated store of this node.",
+    about: "The node's Raft storage.",
     keys: &[
         key(
             "path",
             PATH,
             needed,
-            "The data folder. It must exist, or its parent must.",
+            "Data directory. It or its parent must exist.",
         ),
         key(
             "node_id",
             TEXT,
             || "the host name".into(),
-            "The stable name of this node.",
+            "Stable name of this node.",
         ),
         key(
             "retry_join",
             Takes::Stanza,
             none,
-            "A node to join; one stanza for each. They are asked until one lets this node in.",
+            "A node to contact in order to join the cluster; use one stanza for each. They \
+             are tried until one admits this node.",
         ),
         key(
             "performance",
             Takes::Stanza,
             none,
-            "The clockwork of elections.",
+            "Raft heartbeat and election timing.",
         ),
         key(
             "snapshot_threshold_bytes",
@@ -50,13 +51,14 @@ pub const RAFT: Table = Table {
                 *defaults::SNAPSHOT_THRESHOLD_BYTES_RANGE.end(),
             ),
             || SNAPSHOT_LOG_BYTES.to_string(),
-            "Bytes of log between two snapshots.",
+            "Bytes of Raft log between snapshots.",
         ),
         key(
             "join_token_required",
             Takes::Flag,
             no,
-            "New nodes need a join token: what opens the seal by itself isn't enough.",
+            "Require a join token from new nodes. The ability to unseal is then not enough \
+             to join.",
         ),
         key(
             "trailing_logs",
@@ -65,7 +67,8 @@ pub const RAFT: Table = Table {
                 *defaults::TRAILING_LOGS_RANGE.end(),
             ),
             || ENTRIES_KEPT.to_string(),
-            "Log entries to keep behind a snapshot. Fewer are kept once the log exceeds 128 MiB.",
+            "Number of log entries to retain after a snapshot. Fewer are retained once the \
+             log exceeds 128 MiB.",
         ),
     ],
     foreign: STORAGE_OF_OTHERS,
@@ -101,20 +104,22 @@ pub const PERFORMANCE: Table = Table {
 /// `retry_join`.
 pub const RETRY_JOIN: Table = Table {
     stanza: "retry_join",
-    about: "In `storage \"raft\"`: a node to join. One of the two addresses is needed.",
+    about: "In `storage \"raft\"`: a node to contact in order to join the cluster. One of the \
+         two addresses is required.",
     keys: &[
-        key("leader_api_addr", URL, none, "Its client port."),
+        key("leader_api_addr", URL, none, "API address of the node."),
         key(
             "leader_peer_addr",
             Takes::Text("host and port"),
-            || "the host of `leader_api_addr`, one port up".into(),
-            "Its peer port.",
+            || "the host of `leader_api_addr`, with the next port".into(),
+            "Peer address of the node.",
         ),
         key(
             "join_token_file",
             PATH,
             none,
-            "A file with a join token. Without one the key shares prove this node.",
+            "File that contains a join token. Without one, this node authenticates by being \
+             unsealed.",
         ),
     ],
     foreign: RETRY_JOIN_OF_OTHERS,
@@ -123,30 +128,30 @@ pub const RETRY_JOIN: Table = Table {
 /// `storage "inmem"`.
 pub const INMEM: Table = Table {
     stanza: "storage \"inmem\"",
-    about: "A temporary folder, gone when the server ends.",
+    about: "Stores data in a temporary directory that is deleted when the server exits.",
     keys: &[],
     foreign: &[],
 };
 
-/// What Vault and OpenBao know there, and Tenure has no use for.
+/// Storage keys of Vault and OpenBao that Tenure ignores or rejects.
 const STORAGE_OF_OTHERS: ForeignKeys = &[
     ("performance_multiplier", Ignored(RAFT_TUNING)),
     (
         "snapshot_threshold",
-        Ignored("entries are not counted: set snapshot_threshold_bytes"),
+        Ignored("snapshots are triggered by log size; use snapshot_threshold_bytes instead"),
     ),
     ("snapshot_interval", Ignored(RAFT_TUNING)),
     ("snapshot_delay", Ignored(RAFT_TUNING)),
     ("apply_delay", Ignored(RAFT_TUNING)),
     ("raft_log_batch_size", Ignored(RAFT_TUNING)),
-    ("max_entry_size", Ignored("the size of an entry is fixed")),
+    ("max_entry_size", Ignored("the maximum entry size is not configurable")),
     (
         "max_transaction_size",
-        Ignored("the size of a transaction is fixed"),
+        Ignored("the maximum transaction size is not configurable"),
     ),
     (
         "max_mount_and_namespace_table_entry_size",
-        Ignored("the size of an entry is fixed"),
+        Ignored("the maximum entry size is not configurable"),
     ),
     ("max_parallel", Ignored(RAFT_TUNING)),
     ("autopilot_reconcile_interval", Ignored(AUTOPILOT)),
@@ -157,53 +162,53 @@ const STORAGE_OF_OTHERS: ForeignKeys = &[
     ("server_stabilization_time", Ignored(AUTOPILOT)),
     (
         "autopilot_redundancy_zone",
-        Refused("there are no redundancy zones"),
+        Refused("Tenure has no redundancy zones"),
     ),
     (
         "retry_join_as_non_voter",
-        RefusedUnlessFalse("a node that joins becomes a voter"),
+        RefusedUnlessFalse("every node that joins becomes a voter"),
     ),
     (
         "non_voter",
-        RefusedUnlessFalse("a node that joins becomes a voter"),
+        RefusedUnlessFalse("every node that joins becomes a voter"),
     ),
-    ("raft_wal", Ignored("the log is kept in RocksDB")),
-    ("wal_log_backend", Ignored("the log is kept in RocksDB")),
+    ("raft_wal", Ignored("the Raft log is always stored in RocksDB")),
+    ("wal_log_backend", Ignored("the Raft log is always stored in RocksDB")),
     (
         "raft_log_verifier_enabled",
-        Ignored("the log is verified always"),
+        Ignored("the Raft log is always verified"),
     ),
     (
         "raft_log_verification_interval",
-        Ignored("the log is verified always"),
+        Ignored("the Raft log is always verified"),
     ),
     (
         "ha_enabled",
-        Ignored("storage \"raft\" is highly available by itself"),
+        Ignored("storage \"raft\" is always highly available"),
     ),
     (
         "redirect_addr",
-        Refused("write api_addr at the top of the file"),
+        Refused("set api_addr at the top level of the file"),
     ),
     (
         "advertise_addr",
-        Refused("write api_addr at the top of the file"),
+        Refused("set api_addr at the top level of the file"),
     ),
     ("cluster_addr", Refused(AT_THE_TOP)),
     (
         "disable_clustering",
-        RefusedUnlessFalse("every node is part of a cluster; one node is a cluster of one"),
+        RefusedUnlessFalse("clustering is always enabled; a single node is a cluster of one"),
     ),
 ];
 
-/// What Vault and OpenBao know there, and Tenure has no use for.
+/// `retry_join` keys of Vault and OpenBao that Tenure ignores or rejects.
 const RETRY_JOIN_OF_OTHERS: ForeignKeys = &[
     (
         "auto_join",
-        Refused("write one retry_join for each node; a headless service's names do"),
+        Refused("add one retry_join stanza for each node; a headless service's DNS names work"),
     ),
-    ("auto_join_scheme", Ignored("it is for auto_join")),
-    ("auto_join_port", Ignored("it is for auto_join")),
+    ("auto_join_scheme", Ignored("it applies only to auto_join")),
+    ("auto_join_port", Ignored("it applies only to auto_join")),
     ("leader_tls_servername", Ignored(PINNED)),
     ("leader_ca_cert", Ignored(PINNED)),
     ("leader_ca_cert_file", Ignored(PINNED)),

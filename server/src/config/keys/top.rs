@@ -1,4 +1,4 @@
-//! The top of a file, and the environment.
+//! The top-level keys and the environment variables.
 
 use tenure_edge::config::defaults::SECOND;
 use tenure_edge::config::keys::Foreign::{Ignored, Refused, RefusedUnlessFalse};
@@ -10,157 +10,164 @@ use tenure_edge::limits::EdgeLimits;
 use super::Variable;
 use crate::config::defaults::{self, CENTURY};
 
-const NO_CACHE: &str = "Tenure has no read cache to size or switch off";
-const NO_PLUGINS: &str = "Tenure runs no plugins";
-const STDERR_LOGS: &str = "logs go to standard error: let the service manager keep them";
-const ENTERPRISE: &str = "it is for a feature that is sold with Vault";
+const NO_CACHE: &str = "Tenure has no configurable read cache";
+const NO_PLUGINS: &str = "Tenure does not support plugins";
+const STDERR_LOGS: &str = "logs go to standard error; collect them with the service manager";
+const ENTERPRISE: &str = "it applies only to a Vault Enterprise feature";
 
-/// The top of a file.
+/// The top-level keys.
 pub const TOP: Table = Table {
     stanza: "",
-    about: "What stands outside of all stanzas.",
+    about: "Top-level keys, outside of any stanza.",
     keys: &[
         key(
             "listener",
             Takes::Stanza,
             needed,
-            "Where clients are served; one stanza for each address.",
+            "A listener for clients; use one stanza for each address.",
         ),
         key(
             "storage",
             Takes::Stanza,
             needed,
-            "The replicated store of this node. `backend` is an older name.",
+            "The node's Raft storage. `backend` is an older name for this stanza.",
         ),
         key(
             "seal",
             Takes::Stanza,
             || "key shares".into(),
-            "Who opens this node after a start.",
+            "Auto-unseal provider, which unseals the node at startup.",
         ),
-        key("telemetry", Takes::Stanza, none, "Metrics."),
+        key("telemetry", Takes::Stanza, none, "Metrics settings."),
         key(
             "audit",
             Takes::Stanza,
             none,
-            "An audit device; one stanza for each. Without one nothing is recorded.",
+            "An audit device; use one stanza for each. Without any, requests are not audited.",
         ),
         key(
             "unsafe_allow_api_audit_creation",
             Takes::Flag,
             no,
-            "Whether `sys/audit` may make further devices: whoever may has the server write to files.",
+            "Allow creating audit devices through `sys/audit`. A caller with that \
+             permission can make the server write to files.",
         ),
         key(
             "allow_audit_log_prefixing",
             Takes::Flag,
             no,
-            "Whether the lines of a device may have a prefix, which can turn them into a program.",
+            "Allow audit devices to prefix each line. A prefix can turn the log into an \
+             executable script.",
         ),
         key(
             "api_addr",
             URL,
-            || "the first listener's address; for a wildcard, the host of `cluster_addr`".into(),
-            "Where clients reach this node. Told to other nodes, and shown in status.",
+            || "the first listener's address, or the host of `cluster_addr` if that is a \
+                 wildcard".into(),
+            "URL at which clients reach this node. It is advertised to other nodes and \
+             shown in status.",
         ),
         key(
             "cluster_addr",
             Takes::Text("host and port"),
             || "the host of `api_addr`, and the port of `cluster_address`".into(),
-            "Where other nodes reach this node. A scheme before it means nothing: nodes speak mutual TLS.",
+            "Address at which other nodes reach this node. A URL scheme is ignored, because \
+             nodes always use mutual TLS.",
         ),
         key(
             "cluster_name",
             TEXT,
             || "tenure".into(),
-            "A name for people. Give all nodes the same.",
+            "Display name of the cluster. Use the same value on all nodes.",
         ),
         key(
             "default_lease_ttl",
             Takes::Duration(SECOND, CENTURY),
             || duration(defaults::DEFAULT_LEASE_TTL),
-            "TTL of tokens and leases for which none is asked.",
+            "Default TTL of tokens and leases.",
         ),
         key(
             "max_lease_ttl",
             Takes::Duration(SECOND, CENTURY),
             || duration(defaults::MAX_LEASE_TTL),
-            "Longest TTL of tokens and leases.",
+            "Maximum TTL of tokens and leases.",
         ),
         key(
             "default_max_request_duration",
             REQUEST_DURATION,
             || duration(EdgeLimits::default().request_duration_max),
-            "`max_request_duration` of listeners that don't set it.",
+            "Default `max_request_duration` for listeners that do not set it.",
         ),
         key(
             "log_level",
             Takes::Text("`trace`, `debug`, `info`, `warn` or `error`"),
             || "info".into(),
-            "How much is logged, to standard error.",
+            "Log verbosity. Logs are written to standard error.",
         ),
         key(
             "log_format",
             Takes::Text("`standard` or `json`"),
             || "standard".into(),
-            "Text for people, or a JSON object a line.",
+            "Log format: human-readable text, or one JSON object per line.",
         ),
     ],
     foreign: TOP_OF_OTHERS,
 };
 
-/// What Vault and OpenBao know there, and Tenure has no use for.
+/// Top-level keys of Vault and OpenBao that Tenure ignores or rejects.
 const TOP_OF_OTHERS: ForeignKeys = &[
-    ("ui", Ignored("there is no web interface")),
+    ("ui", Ignored("Tenure has no web UI")),
     (
         "disable_mlock",
-        Ignored("keys are locked in memory where the system allows, and it goes on where not"),
+        Ignored("keys are locked in memory if the system allows it, and the server starts even \
+             if it does not"),
     ),
     ("disable_cache", Ignored(NO_CACHE)),
     ("cache_size", Ignored(NO_CACHE)),
     (
         "disable_printable_check",
-        Ignored("names are checked at the edge"),
+        Ignored("names are always validated when a request arrives"),
     ),
     (
         "disable_performance_standby",
-        Ignored("every unsealed standby reads"),
+        Ignored("every unsealed standby serves reads"),
     ),
     (
         "disable_standby_reads",
         Ignored("standby reads are linearizable"),
     ),
-    ("disable_sealwrap", Ignored("all that is stored is sealed")),
+    ("disable_sealwrap", Ignored("all stored data is already encrypted")),
     (
         "disable_indexing",
-        Ignored("there is no index to switch off"),
+        Ignored("Tenure has no index to disable"),
     ),
     ("disable_sentinel_trace", Ignored(ENTERPRISE)),
     (
         "disable_clustering",
-        RefusedUnlessFalse("every node is part of a cluster; one node is a cluster of one"),
+        RefusedUnlessFalse("clustering is always enabled; a single node is a cluster of one"),
     ),
     (
         "cluster_cipher_suites",
-        Ignored("nodes speak TLS 1.3 with each other"),
+        Ignored("nodes always use TLS 1.3 with each other"),
     ),
     (
         "service_registration",
         Ignored(
-            "point the Service at pods that are ready: the probes ask health_address for tenure.ready and tenure.active",
+            "select ready pods in the Service instead; probes can check tenure.ready and \
+             tenure.active at health_address",
         ),
     ),
     (
         "enable_response_header_hostname",
-        Ignored("answers don't name the host"),
+        Ignored("responses never include the host name"),
     ),
     (
         "enable_response_header_raft_node_id",
-        Ignored("answers don't name the node"),
+        Ignored("responses never include the node ID"),
     ),
     (
         "log_requests_level",
-        Ignored("requests are logged at debug"),
+        Ignored("requests are logged at the debug level"),
     ),
     ("log_file", Ignored(STDERR_LOGS)),
     ("log_rotate_bytes", Ignored(STDERR_LOGS)),
@@ -172,46 +179,46 @@ const TOP_OF_OTHERS: ForeignKeys = &[
     ),
     (
         "detect_deadlocks",
-        Ignored("a debugging aid of another program"),
+        Ignored("it is a Vault debugging option"),
     ),
     (
         "enable_post_unseal_trace",
-        Ignored("a debugging aid of another program"),
+        Ignored("it is a Vault debugging option"),
     ),
     (
         "post_unseal_trace_directory",
-        Ignored("a debugging aid of another program"),
+        Ignored("it is a Vault debugging option"),
     ),
     (
         "introspection_endpoint",
-        Ignored("there is no such endpoint"),
+        Ignored("Tenure has no introspection endpoint"),
     ),
     (
         "raw_storage_endpoint",
-        Ignored("raw storage is never shown"),
+        Ignored("raw storage is never exposed"),
     ),
-    ("enable_raw_endpoint", Ignored("raw storage is never shown")),
+    ("enable_raw_endpoint", Ignored("raw storage is never exposed")),
     (
         "allow_unauthenticated_workflows",
-        Ignored("there are no workflows"),
+        Ignored("Tenure has no workflows"),
     ),
     (
         "unsafe_cross_namespace_identity",
-        Ignored("there are no namespaces"),
+        Ignored("Tenure has no namespaces"),
     ),
     (
         "unsafe_relative_paths",
-        Ignored("a path with . or .. in it is refused"),
+        Ignored("paths with . or .. segments are always rejected"),
     ),
     (
         "imprecise_lease_role_tracking",
         Ignored("leases are counted exactly"),
     ),
-    ("license_path", Ignored("no licence is needed")),
-    ("reporting", Ignored("nothing is reported to anyone")),
-    ("experiments", Ignored("there are none")),
-    ("feature_flags", Ignored("there are none")),
-    ("enable_multiseal", RefusedUnlessFalse("there is one seal")),
+    ("license_path", Ignored("Tenure needs no license key")),
+    ("reporting", Ignored("Tenure sends no usage reports")),
+    ("experiments", Ignored("Tenure has no experiments")),
+    ("feature_flags", Ignored("Tenure has no feature flags")),
+    ("enable_multiseal", RefusedUnlessFalse("only one seal is supported")),
     (
         "adaptive_overload_protection",
         Ignored("set max_inflight_requests in the listener"),
@@ -222,7 +229,7 @@ const TOP_OF_OTHERS: ForeignKeys = &[
     ),
     (
         "user_lockout",
-        Ignored("each auth method has its own: `user_lockout_config` of its tuning"),
+        Ignored("tune `user_lockout_config` on each auth method instead"),
     ),
     ("plugin_directory", Ignored(NO_PLUGINS)),
     ("plugin_tmpdir", Ignored(NO_PLUGINS)),
@@ -239,30 +246,31 @@ const TOP_OF_OTHERS: ForeignKeys = &[
         "kms_library",
         Refused("seal \"static\" and seal \"transit\" need no library"),
     ),
-    ("kms", Refused("write seal \"static\" or seal \"transit\"")),
-    ("hsm", Refused("write seal \"static\" or seal \"transit\"")),
-    ("entropy", Refused("randomness comes from the system")),
+    ("kms", Refused("use seal \"static\" or seal \"transit\"")),
+    ("hsm", Refused("use seal \"static\" or seal \"transit\"")),
+    ("entropy", Refused("randomness always comes from the operating system")),
     (
         "initialize",
-        Refused("initialise with `tenure operator init`, and write policies and mounts by the API"),
+        Refused("initialize with `tenure operator init`, then create policies and mounts \
+             through the API"),
     ),
     (
         "ha_storage",
-        Refused("storage \"raft\" is highly available by itself: leave this stanza out"),
+        Refused("storage \"raft\" is always highly available; remove this stanza"),
     ),
     (
         "ha_backend",
-        Refused("storage \"raft\" is highly available by itself: leave this stanza out"),
+        Refused("storage \"raft\" is always highly available; remove this stanza"),
     ),
     (
         "administrative_namespace_path",
-        Refused("there are no namespaces"),
+        Refused("Tenure has no namespaces"),
     ),
     ("sentinel", Refused(ENTERPRISE)),
-    ("secret_sync", Refused("there is no secret sync")),
+    ("secret_sync", Refused("Tenure has no secret sync")),
 ];
 
-/// The variables of the environment.
+/// The supported environment variables.
 pub const VARIABLES: &[Variable] = &[
     Variable {
         name: "API_ADDR",

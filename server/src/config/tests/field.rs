@@ -1,14 +1,14 @@
-//! Configurations as people have them, for Vault and OpenBao: each loads, and what means nothing here
-//! is told.
+//! Tests with realistic Vault and OpenBao configurations. Each must load, with a warning for every
+//! setting that has no effect.
 
 use tenure_edge::config::UnixAddress;
 
 use super::*;
 
-/// What each must say, and what it must be told about.
+/// A configuration, its expected warnings, and a check of the result.
 struct Case {
     text: &'static str,
-    /// Parts of warnings, each in another one.
+    /// Substrings that must each match exactly one warning.
     told: &'static [&'static str],
     holds: fn(&Config) -> bool,
 }
@@ -55,7 +55,7 @@ telemetry {
 max_lease_ttl = "876000h"
 "#,
         told: &[
-            "ui: ignored: there is no web interface",
+            "ui: ignored: Tenure has no web UI",
             "disable_mlock: ignored",
             "log_file: ignored",
             "performance_multiplier: ignored",
@@ -66,7 +66,7 @@ max_lease_ttl = "876000h"
             "tls_disable: is true: the certificate files mean nothing",
             "max_request_size: is taken for 8388608",
             "max_request_duration: 0 stands for the default",
-            "service_registration: ignored: point the Service at pods that are ready",
+            "service_registration: ignored: select ready pods in the Service",
             "statsd_address: ignored",
             "disable_hostname: ignored",
             "plain text",
@@ -96,7 +96,7 @@ seal "shamir" {}
 "#,
         told: &[
             "cluster_name: is set again in line 10",
-            "api_addr: is not set: taken to be",
+            "api_addr: is not set; using",
             "plain text",
         ],
         holds: |config| {
@@ -178,7 +178,8 @@ storage "raft" { path = "/d" }
 "#,
         told: &[
             "listener \"unix\": tls_cert_file: ignored",
-            "listener /run/tenure.sock: cluster_address means nothing: that of listener 127.0.0.1:8200",
+            "listener /run/tenure.sock: cluster_address is ignored; only the value of \
+             listener 127.0.0.1:8200",
             "listener 127.0.0.1:8200: tls_disable",
         ],
         holds: |config| {
@@ -212,7 +213,7 @@ fn what_people_bring_loads_and_is_told() {
     }
 }
 
-/// Whatever Vault knows stands in a table, once.
+/// No table lists a key twice.
 #[test]
 fn no_key_stands_twice() {
     for table in keys::TABLES {
