@@ -1,16 +1,16 @@
-//! Lets flags be written the way Vault's users write them: `-ttl=10h` as well as
-//! `--ttl=10h`. Works on the words before clap sees them, and knows no flag by name.
+//! Accepts Vault's single-dash flags (`-ttl=10h`) by rewriting them to `--ttl=10h` before clap
+//! parses the arguments. The rewrite is purely syntactic.
 
 use std::ffi::{OsStr, OsString};
 
-/// Gives every long flag two dashes. Left as they are: `-` (standard input), flags of one
-/// letter (`-h`, `-n=5`), negative numbers, and everything after `--`.
+/// Adds a second dash to single-dash long flags. Leaves `-` (standard input), short flags (`-h`,
+/// `-n=5`), negative numbers and everything after `--` unchanged.
 pub(crate) fn double_dashes<I: IntoIterator<Item = OsString>>(argv: I) -> Vec<OsString> {
     let mut literal = false;
     argv.into_iter()
         .enumerate()
         .map(|(index, word)| {
-            // The first word is the program's own name.
+            // The first argument is the program name.
             literal |= index > 0 && word == "--";
             if index == 0 || literal || !is_long_with_one_dash(&word) {
                 return word;

@@ -1,4 +1,4 @@
-//! How a command reaches the cluster: addresses, certificates, the token.
+//! Builds a client from the connection flags and the environment: addresses, TLS and the token.
 
 use std::{fs, time::Duration};
 
@@ -7,51 +7,53 @@ use tenure_client::{Client, Secret};
 
 use crate::{console::Console, env::Env, failure::Failure, token_file};
 
-/// Where a server is expected when nobody says.
+/// The server address if neither a flag nor the environment sets one.
 const DEFAULT_ADDRESS: &str = "https://127.0.0.1:8200";
-/// A call of the command line is given up after so long.
+/// The timeout of each request.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// A call that fails is tried again for so long: longer than a failover takes.
+/// How long a failed request is retried. Longer than a failover takes.
 const RETRY_WINDOW: Duration = Duration::from_secs(3);
 
-/// Flags of every command that calls a server.
+/// Connection flags, shared by every command that calls a server.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct ConnectionArgs {
-    /// Address of the server, or several with commas between: https://host:port, or
-    /// http://host:port for plain text. Commands about one node (status, operator init,
-    /// unseal, seal, raft join) use the first. Default: https://127.0.0.1:8200. Also
-    /// TENURE_ADDR, VAULT_ADDR; an agent's TENURE_AGENT_ADDR, VAULT_AGENT_ADDR go before these
+    /// Server address (https://host:port, or http://host:port without TLS), or several separated by
+    /// commas. Single-node commands (status, operator init, unseal, seal, raft join) use the first.
+    /// Default: https://127.0.0.1:8200. Environment: TENURE_AGENT_ADDR, VAULT_AGENT_ADDR,
+    /// TENURE_ADDR or VAULT_ADDR, in that order
     #[arg(long, value_name = "URL[,URL]")]
     pub(crate) address: Option<String>,
 
-    /// File of PEM certificates to trust instead of the system's. Also TENURE_CACERT,
-    /// VAULT_CACERT; TENURE_CACERT_BYTES, VAULT_CACERT_BYTES hold such certificates themselves
+    /// PEM file of CA certificates to trust instead of the system's. Environment: TENURE_CACERT or
+    /// VAULT_CACERT, or the PEM text itself in TENURE_CACERT_BYTES or VAULT_CACERT_BYTES
     #[arg(long, value_name = "FILE")]
     pub(crate) ca_cert: Option<String>,
 
-    /// File of the PEM certificate to show to a server that asks for one. Also
-    /// TENURE_CLIENT_CERT, VAULT_CLIENT_CERT
+    /// PEM file of the client certificate for mutual TLS. Environment: TENURE_CLIENT_CERT or
+    /// VAULT_CLIENT_CERT
     #[arg(long, value_name = "FILE")]
     pub(crate) client_cert: Option<String>,
 
-    /// File of the PEM key of -client-cert. Also TENURE_CLIENT_KEY, VAULT_CLIENT_KEY
+    /// PEM file of the private key for -client-cert. Environment: TENURE_CLIENT_KEY or
+    /// VAULT_CLIENT_KEY
     #[arg(long, value_name = "FILE")]
     pub(crate) client_key: Option<String>,
 
-    /// Name to expect in the server's certificate instead of the address's host. Also
-    /// TENURE_TLS_SERVER_NAME, VAULT_TLS_SERVER_NAME
+    /// Name to expect in the server's certificate instead of the host in the address. Environment:
+    /// TENURE_TLS_SERVER_NAME or VAULT_TLS_SERVER_NAME
     #[arg(long, value_name = "NAME")]
     pub(crate) tls_server_name: Option<String>,
 }
 
 impl ConnectionArgs {
-    /// A client that sends the token of the environment, if there is one.
+    /// Returns a client that sends the token from the environment or the token file, if there is
+    /// one.
     pub(crate) fn client(&self, env: &Env, console: &mut Console) -> Result<Client, Failure> {
         self.build(env, token_file::find(env, console)?)
     }
 
-    /// A client that sends no token.
+    /// Returns a client that sends no token.
     pub(crate) fn anonymous(&self, env: &Env) -> Result<Client, Failure> {
         self.build(env, None)
     }
@@ -88,7 +90,7 @@ impl ConnectionArgs {
                 builder = builder.client_certificate(pem, Secret::new(secret));
             }
             _ => {
-                let message = "Error: -client-cert and -client-key belong together";
+                let message = "Error: -client-cert and -client-key must be used together";
                 return Err(Failure::local(message));
             }
         }

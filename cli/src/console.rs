@@ -1,4 +1,4 @@
-//! Where text goes. A reader that closes its end of a pipe ends the command quietly.
+//! Console output. If the reader closes the pipe, the command exits silently.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 
@@ -16,17 +16,17 @@ impl Console {
         }
     }
 
-    /// Whether a person reads standard output.
+    /// Returns whether standard output is a terminal.
     pub(crate) fn is_terminal(&self) -> bool {
         self.terminal
     }
 
-    /// Writes to standard output, as it is.
+    /// Writes text to standard output without adding a newline.
     pub(crate) fn print(&mut self, text: &str) -> Result<(), Failure> {
         self.bytes(text.as_bytes())
     }
 
-    /// Writes bytes to standard output, as they are.
+    /// Writes raw bytes to standard output.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         let written = out.write_all(bytes).and_then(|()| out.flush());
@@ -44,7 +44,7 @@ impl Console {
         self.print(&format!("{text}\n"))
     }
 
-    /// Writes a line to standard error. Nothing can be done where that fails.
+    /// Writes a line to standard error. Write errors are ignored: there is nowhere to report them.
     pub(crate) fn error(&mut self, text: &str) {
         let _ = writeln!(io::stderr().lock(), "{text}");
     }

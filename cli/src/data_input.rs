@@ -1,5 +1,5 @@
-//! How the fields of a secret come in: as words, from files, from standard input. It must not
-//! repeat a value in an error.
+//! Parses request data from `key=value` arguments, files and standard input. Values may be secret,
+//! so errors must not include them.
 
 use std::{
     collections::BTreeMap,
@@ -11,19 +11,18 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use crate::failure::Failure;
 
-/// The fields, each as its JSON text: numbers keep all their digits.
+/// Field values as raw JSON, so that large numbers keep their precision.
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
 
-/// Most bytes that are read for a secret: as many as a server takes.
+/// The maximum size of a file or of standard input. Equal to the server's request limit.
 const DATA_BYTES_MAX: u64 = 1 << 20;
 
-/// What the commands say about it.
-pub(crate) const HELP: &str = "\
-Fields are given as key=value; key=@file takes the value from a file, key=- from standard
-input. - alone reads all fields as one JSON object from standard input, @file from a file.
-What stands on the command line can be read by other users of the machine.";
+/// Help text for commands that take request data.
+pub(crate) const HELP: &str = "Pass fields as key=value. key=@file reads the value from a file, and key=- reads it \
+     from standard input. @file or - by itself reads all fields as one JSON object. Other \
+     users of this machine can see command arguments.";
 
-/// Reads the fields that the words name.
+/// Parses the data arguments, reading any files that they name.
 pub(crate) async fn fields(words: &[String]) -> Result<Fields, Failure> {
     let mut fields = Fields::new();
     let mut stdin_is_read = false;
@@ -32,19 +31,20 @@ pub(crate) async fn fields(words: &[String]) -> Result<Fields, Failure> {
             None if word == "-" || word.starts_with('@') => (None, word.as_str()),
             None | Some(("", _)) => {
                 return Err(Failure::local(
-                    "Error: each field is key=value, key=@file or key=-; all of them - or @file",
+                    "Error: invalid field: use key=value, key=@file or key=-, or @file or - \
+                     for a JSON object",
                 ));
             }
             Some((key, value)) => (Some(key), value),
         };
         if source == "-" && std::mem::replace(&mut stdin_is_read, true) {
             return Err(Failure::local(
-                "Error: standard input can be read for one field only",
+                "Error: only one field can be read from standard input",
             ));
         }
         let value = match source {
             "-" => text("standard input", stdin().await)?,
-            // key=\@x is the value @x, as in Vault.
+            // `key=\@x` escapes the `@` and yields the value `@x`, as in Vault.
             _ if key.is_some() && source.starts_with("\\@") => {
                 source.get(1..).unwrap_or_default().to_owned()
             }
@@ -56,12 +56,12 @@ pub(crate) async fn fields(words: &[String]) -> Result<Fields, Failure> {
         match key {
             Some(key) => {
                 let value = to_raw_value(&value)
-                    .map_err(|_| Failure::local("Error: a value can't be written as JSON"))?;
+                    .map_err(|_| Failure::local("Error: failed to encode a value as JSON"))?;
                 fields.insert(key.to_owned(), value);
             }
             None => {
                 let object: Fields = serde_json::from_str(&value)
-                    .map_err(|_| Failure::local("Error: what was read isn't a JSON object"))?;
+                    .map_err(|_| Failure::local("Error: the input is not a JSON object"))?;
                 fields.extend(object);
             }
         }
@@ -69,10 +69,10 @@ pub(crate) async fn fields(words: &[String]) -> Result<Fields, Failure> {
     Ok(fields)
 }
 
-/// The fields as one JSON object.
+/// Encodes the fields as a JSON object.
 pub(crate) fn object(fields: &Fields) -> Result<String, Failure> {
     serde_json::to_string(fields)
-        .map_err(|_| Failure::local("Error: the fields can't be written as JSON"))
+        .map_err(|_| Failure::local("Error: failed to encode the fields as JSON"))
 }
 
 async fn stdin() -> io::Result<Vec<u8>> {
@@ -85,7 +85,7 @@ fn all(from: impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(DATA_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > DATA_BYTES_MAX {
-        return Err(io::Error::other("longer than 1 MiB"));
+        return Err(io::Error::other("input exceeds 1 MiB"));
     }
     Ok(bytes)
 }
@@ -95,7 +95,7 @@ fn text(place: &str, read: io::Result<Vec<u8>>) -> Result<String, Failure> {
         Failure::local(format!("Error reading a value from {place}: {why}"))
     };
     let bytes = read.map_err(|error| failed(&error))?;
-    String::from_utf8(bytes).map_err(|_| failed(&"not UTF-8 text"))
+    String::from_utf8(bytes).map_err(|_| failed(&"input is not valid UTF-8"))
 }
 
 #[cfg(test)]

@@ -1,22 +1,23 @@
-//! Durations as people write and read them: `90`, `60s`, `20m`, `10h`, `10d`, `1h30m`.
+//! Parses and formats durations such as `90`, `60s`, `20m`, `10h`, `10d` and `1h30m`.
 
 use std::time::Duration;
 
-/// The longest that the contract can say, in seconds (about 10,000 years).
+/// The largest protobuf `Duration`, in seconds (about 10,000 years).
 const DURATION_SECONDS_MAX: u64 = 315_576_000_000;
 
-/// Reads a duration: a number of seconds, or numbers with the units d, h, m and s.
+/// Parses a number of seconds, or numbers with the units d, h, m and s.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let wrong =
-        || format!("{text:?} isn't a duration: write 90 (seconds), 60s, 20m, 10h, 10d or 1h30m");
+        || format!("invalid duration {text:?}: use 90 (seconds), 60s, 20m, 10h, 10d or 1h30m");
     if text.starts_with('-') {
-        return Err(format!("{text:?}: a duration can't be negative"));
+        return Err(format!("invalid duration {text:?}: must not be negative"));
     }
     let mut total: u64 = 0;
     let mut number: Option<u64> = None;
     let mut units = 0;
     for letter in text.chars() {
-        let too_long = || format!("{text:?}: a duration is at most 315576000000 seconds");
+        let too_long =
+            || format!("invalid duration {text:?}: must be at most 315576000000 seconds");
         if let Some(digit) = letter.to_digit(10) {
             let next = number
                 .unwrap_or(0)
@@ -40,20 +41,20 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         units += 1;
     }
     match (number, units) {
-        // A number alone is seconds; a number after a unit lacks its own.
+        // A bare number is seconds. A trailing number without a unit (`1h30`) is invalid.
         (Some(seconds), 0) => total = seconds,
         (None, 1..) => {}
         _ => return Err(wrong()),
     }
     if total > DURATION_SECONDS_MAX {
         return Err(format!(
-            "{text:?}: a duration is at most 315576000000 seconds"
+            "invalid duration {text:?}: must be at most 315576000000 seconds"
         ));
     }
     Ok(Duration::from_secs(total))
 }
 
-/// Shows seconds the way Vault's tables do: 768h, 1h30m, 59m59s, 0s.
+/// Formats seconds as Vault's tables do: 768h, 1h30m, 59m59s, 0s.
 pub(crate) fn show(seconds: i64) -> String {
     let sign = if seconds < 0 { "-" } else { "" };
     let seconds = seconds.unsigned_abs();

@@ -1,15 +1,15 @@
-//! The environment: variables, their two spellings, the home folder.
+//! Environment variables, in their `TENURE_` and `VAULT_` forms, and the home directory.
 
 use std::path::PathBuf;
 
-/// Finds a variable's value.
+/// Returns the value of a variable.
 type Lookup = dyn Fn(&str) -> Option<String>;
 
-/// Looks variables up. Tests bring their own.
+/// A source of environment variables that tests can replace.
 pub(crate) struct Env(Box<Lookup>);
 
 impl Env {
-    /// The environment of this process.
+    /// Returns the environment of this process.
     pub(crate) fn process() -> Self {
         Self(Box::new(|name| std::env::var(name).ok()))
     }
@@ -24,15 +24,14 @@ impl Env {
         }))
     }
 
-    /// The setting `TENURE_<name>`, else `VAULT_<name>`. One that is set to nothing counts
-    /// as not set.
+    /// Returns `TENURE_<name>`, or else `VAULT_<name>`. An empty variable counts as unset.
     pub(crate) fn setting(&self, name: &str) -> Option<String> {
         ["TENURE_", "VAULT_"]
             .iter()
             .find_map(|prefix| self.get(&format!("{prefix}{name}")))
     }
 
-    /// A file in the home folder.
+    /// Returns the path of a file in the home directory.
     pub(crate) fn home_file(&self, name: &str) -> Option<PathBuf> {
         Some(PathBuf::from(self.get("HOME")?).join(name))
     }

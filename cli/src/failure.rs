@@ -1,22 +1,22 @@
-//! How a command fails: what is said, and the exit code.
+//! Command failures: the error message and the exit code.
 
 use tenure_client::{Code, Error, ErrorKind};
 
 /// Exit codes. Scripts rely on them.
 pub(crate) mod code {
-    /// Done. For `status`: unsealed.
+    /// Success. For `status`: unsealed.
     pub(crate) const OK: u8 = 0;
     /// A usage, local or connection error.
     pub(crate) const LOCAL: u8 = 1;
-    /// The server said no, or has nothing of the kind. For `status`: sealed, or not initialised.
+    /// The server rejected the request or found nothing. For `status`: sealed or uninitialized.
     pub(crate) const REFUSED: u8 = 2;
-    /// There is no such command.
+    /// Unknown command.
     pub(crate) const UNKNOWN_COMMAND: u8 = 127;
     /// Interrupted by Ctrl-C: 128 + SIGINT.
     pub(crate) const INTERRUPTED: u8 = 130;
 }
 
-/// Why a command ended early.
+/// A command failure, with its exit code and an optional message.
 #[derive(Debug)]
 pub(crate) struct Failure {
     code: u8,
@@ -24,7 +24,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// Something on this side: a flag, a file, the environment.
+    /// Creates a local failure, such as an invalid flag, file or environment variable.
     pub(crate) fn local(message: impl Into<String>) -> Self {
         Self {
             code: code::LOCAL,
@@ -32,7 +32,7 @@ impl Failure {
         }
     }
 
-    /// The server has nothing of what was asked for.
+    /// Creates the failure for a request that found nothing.
     pub(crate) fn nothing(message: impl Into<String>) -> Self {
         Self {
             code: code::REFUSED,
@@ -40,7 +40,7 @@ impl Failure {
         }
     }
 
-    /// Ends without a word.
+    /// Creates a failure that exits without a message.
     pub(crate) fn quiet(code: u8) -> Self {
         Self {
             code,
@@ -48,7 +48,7 @@ impl Failure {
         }
     }
 
-    /// A call failed: `doing` names it, such as "creating token".
+    /// Creates the failure for a failed request. `action` describes it, such as "creating token".
     pub(crate) fn call(doing: &str, error: &Error) -> Self {
         let code = match error.kind() {
             ErrorKind::Server => code::REFUSED,
@@ -58,7 +58,7 @@ impl Failure {
         Self { code, message }.with_hint(error)
     }
 
-    /// Adds what most likely helps against the error.
+    /// Appends a troubleshooting hint for `error`, if there is one.
     pub(crate) fn with_hint(self, error: &Error) -> Self {
         match hint(error) {
             Some(hint) => self.with_note(hint),
@@ -66,7 +66,7 @@ impl Failure {
         }
     }
 
-    /// Adds what there is to do.
+    /// Appends a paragraph to the message.
     pub(crate) fn with_note(mut self, note: &str) -> Self {
         if let Some(message) = &mut self.message {
             message.push_str("\n\n");
@@ -84,37 +84,37 @@ impl Failure {
     }
 }
 
-/// What most likely helps.
+/// Returns a troubleshooting hint for common errors.
 fn hint(error: &Error) -> Option<&'static str> {
     let message = error.message();
     if error.kind() == ErrorKind::Connect {
         if message.contains("InvalidContentType") {
             return Some(
-                "The server seems to speak plain text, as `tenure server -dev` does: \
-                 use http:// in TENURE_ADDR or -address.",
+                "The server does not appear to use TLS (a dev server does not). Use http:// \
+                 in TENURE_ADDR or -address.",
             );
         }
         if message.contains("UnknownIssuer") || message.contains("certificates found") {
             return Some(
-                "The server's certificate isn't signed by a known authority: \
-                 name its certificate with -ca-cert or TENURE_CACERT.",
+                "The server's certificate is not signed by a trusted CA. Set the CA \
+                 certificate with -ca-cert or TENURE_CACERT.",
             );
         }
         if message.contains("not valid for name") || message.contains("NotValidForName") {
             return Some(
-                "The server's certificate is for another name: \
-                 give it with -tls-server-name or TENURE_TLS_SERVER_NAME.",
+                "The server's certificate is not valid for this host name. Set the expected \
+                 name with -tls-server-name or TENURE_TLS_SERVER_NAME.",
             );
         }
         if message.contains("Connection refused") {
             return Some(
-                "No server listens there. Its address is taken from -address, TENURE_ADDR or \
+                "No server is listening at this address. Check -address, TENURE_ADDR and \
                  VAULT_ADDR.",
             );
         }
     }
     (error.code() == Code::Unauthenticated).then_some(
-        "Is the token right? It comes from TENURE_TOKEN, VAULT_TOKEN, ~/.tenure-token or \
-         ~/.vault-token, in this order.",
+        "Check your token. It is read from TENURE_TOKEN, VAULT_TOKEN, ~/.tenure-token or \
+         ~/.vault-token, in that order.",
     )
 }

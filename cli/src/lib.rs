@@ -1,6 +1,8 @@
-//! The `tenure` command line: parses, asks the server through the client crate, prints.
-//! It decides nothing that the server decides, warns where a secret stands in the argument list, and
-//! must never print one that wasn't asked for.
+//! The `tenure` command line. It parses arguments, calls the server through the client crate and
+//! prints the response.
+//!
+//! The CLI leaves all validation and authorization to the server. It warns about secrets passed as
+//! arguments, and must never print a secret that was not requested.
 
 mod args;
 mod commands;
@@ -29,13 +31,13 @@ use crate::{
     failure::{Failure, code},
 };
 
-/// Tokens and secrets on lease
+/// A secrets server with leased tokens and credentials
 #[derive(Parser, Debug)]
 #[command(name = "tenure", version, propagate_version = false)]
 #[command(disable_version_flag = true, arg_required_else_help = true)]
 #[command(after_help = CONVENTIONS)]
 struct Cli {
-    /// Show the version
+    /// Print the version
     #[arg(short = 'v', long, action = clap::ArgAction::Version)]
     version: (),
 
@@ -43,35 +45,36 @@ struct Cli {
     command: Command,
 }
 
-/// What holds for every command.
+/// Help text that applies to all commands.
 const CONVENTIONS: &str = "\
-Flags may be written with one dash or two, and with = or a space before the value: -ttl=10h,
---ttl=10h, -ttl 10h and --ttl 10h are the same.
+Flags take one dash or two, and = or a space before the value: -ttl=10h, --ttl=10h, -ttl 10h and
+--ttl 10h are equivalent.
 
-What stands on the command line can be read by other users of the machine. Secrets (tokens as
-targets, unseal keys, join tokens, chosen token ids, payloads) are taken there with a warning:
-better give - to read one from standard input (on a terminal it is asked for without being
-shown), or @file. What `write` and `kv` store is given as key=value; key=@file, key=- and - keep
-it out of sight.
+Other users of this machine can see command arguments. Passing a secret as an argument (a token,
+unseal key, join token or payload) prints a warning. Use - to read it from standard input (or a
+hidden prompt on a terminal), or @file. For `write` and `kv put`, use key=@file, key=- or -.
 
-Exit codes: 0 done; 1 a usage, local or connection error; 2 the server said no; 127 there is
-no such command; 130 interrupted. `tenure status` exits 0 when the server is unsealed, 2 when
-it is sealed or not initialised, 1 on any error.
+Exit codes:
+  0    Success. For `tenure status`: unsealed
+  1    Usage, local or connection error. For `tenure status`: any error
+  2    The server rejected the request. For `tenure status`: sealed or uninitialized
+  127  Unknown command
+  130  Interrupted
 
-Environment (the TENURE_ form wins; one that is set to nothing counts as not set):
-  TENURE_ADDR, VAULT_ADDR                        Addresses of the servers, as -address
-  TENURE_AGENT_ADDR, VAULT_AGENT_ADDR            Address of an agent to call in their place
-  TENURE_TOKEN, VAULT_TOKEN                      The token to call with
-  TENURE_CACERT, VAULT_CACERT                    As -ca-cert
-  TENURE_CLIENT_CERT, VAULT_CLIENT_CERT          As -client-cert
-  TENURE_CLIENT_KEY, VAULT_CLIENT_KEY            As -client-key
-  TENURE_TLS_SERVER_NAME, VAULT_TLS_SERVER_NAME  As -tls-server-name
-  TENURE_FORMAT, VAULT_FORMAT                    As -format
+Environment (the TENURE_ form takes precedence; an empty variable counts as unset):
+  TENURE_ADDR, VAULT_ADDR                        Same as -address
+  TENURE_AGENT_ADDR, VAULT_AGENT_ADDR            Agent to use instead of the servers
+  TENURE_TOKEN, VAULT_TOKEN                      Token to authenticate with
+  TENURE_CACERT, VAULT_CACERT                    Same as -ca-cert
+  TENURE_CLIENT_CERT, VAULT_CLIENT_CERT          Same as -client-cert
+  TENURE_CLIENT_KEY, VAULT_CLIENT_KEY            Same as -client-key
+  TENURE_TLS_SERVER_NAME, VAULT_TLS_SERVER_NAME  Same as -tls-server-name
+  TENURE_FORMAT, VAULT_FORMAT                    Same as -format
 
-Without TENURE_TOKEN the token is read from ~/.tenure-token, which `tenure login` writes, then from
-~/.vault-token.";
+If neither token variable is set, the token is read from ~/.tenure-token, which `tenure login`
+writes, and then from ~/.vault-token.";
 
-/// Runs the command line and answers with the exit code.
+/// Runs the command line and returns the exit code.
 pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
     let mut console = Console::new();
     let argv = args::double_dashes(argv);
@@ -86,7 +89,7 @@ pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
     }
 }
 
-/// Shows a failure and answers with its exit code.
+/// Prints a failure and returns its exit code.
 fn report(failure: &Failure, console: &mut Console) -> u8 {
     if let Some(message) = failure.message() {
         console.error(message);
@@ -94,7 +97,7 @@ fn report(failure: &Failure, console: &mut Console) -> u8 {
     failure.code()
 }
 
-/// What clap has to say: help and version on stdout, the rest on stderr.
+/// Prints a clap error and returns the exit code. Help and version go to stdout, errors to stderr.
 fn usage(error: &clap::Error, words: usize, console: &mut Console) -> u8 {
     let text = error.render().to_string();
     let code = match error.kind() {
@@ -105,7 +108,7 @@ fn usage(error: &clap::Error, words: usize, console: &mut Console) -> u8 {
             };
         }
         ErrorKind::InvalidSubcommand => code::UNKNOWN_COMMAND,
-        // No word at all: there is no command to speak of.
+        // Without any arguments, exit as for an unknown command.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand if words < 2 => code::UNKNOWN_COMMAND,
         _ => code::LOCAL,
     };
@@ -113,13 +116,13 @@ fn usage(error: &clap::Error, words: usize, console: &mut Console) -> u8 {
     if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) {
         let there_are = moved::commands_like(&definition(), word);
         if !there_are.is_empty() {
-            console.error(&format!("\nThere is: {}", there_are.join(", ")));
+            console.error(&format!("\nDid you mean: {}", there_are.join(", ")));
         }
     }
     code
 }
 
-/// The definition of the whole command line, for completion and for tests of the manual.
+/// Returns the definition of all commands, for shell completion and generated documentation.
 pub fn definition() -> clap::Command {
     Cli::command()
 }

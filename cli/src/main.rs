@@ -1,4 +1,4 @@
-//! The `tenure` binary. Everything is in the library beside it.
+//! The `tenure` binary. The implementation is in the library crate.
 
 use std::process::ExitCode;
 

@@ -1,9 +1,9 @@
-//! Finds commands that used to have a shorter name: manuals of Vault's first years say `vault revoke` and
-//! `vault token-create`, and people look for a command in the wrong group.
+//! Suggests commands for an unknown name. Early Vault versions used `vault revoke` and `vault
+//! token-create`, and users also look for commands in the wrong group.
 
 use clap::Command;
 
-/// The whole names of the commands that end in this word, or are it with spaces for its dashes.
+/// Returns the full names of the commands that end in `word`, treating its dashes as spaces.
 pub(crate) fn commands_like(program: &Command, word: &str) -> Vec<String> {
     let mut found = Vec::new();
     search(program, program.get_name(), word, &mut found);

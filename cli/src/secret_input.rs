@@ -1,5 +1,5 @@
-//! How secrets come in: standard input, a file, or a prompt that doesn't show them. From the argument
-//! list, too, as people expect, but with a warning: every process of the machine can read it there.
+//! Reads secrets from standard input, a file or a hidden prompt. A secret passed as an argument is
+//! accepted with a warning, because other processes can read the argument list.
 
 use std::{
     fs::File,
@@ -13,26 +13,26 @@ use zeroize::Zeroizing;
 
 use crate::{console::Console, failure::Failure};
 
-/// Most bytes of a secret from a file or from standard input.
+/// The maximum size of a secret read from a file or standard input.
 const SECRET_BYTES_MAX: u64 = 64 << 10;
 
-/// Where a secret is.
+/// The source of a secret.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
     /// The argument itself.
     Argument(Secret),
-    /// `-`: standard input; on a terminal, a prompt.
+    /// `-`: standard input, or a prompt if that is a terminal.
     Stdin,
     /// `@path`: a file.
     File(PathBuf),
 }
 
 impl Source {
-    /// Reads an argument that names a secret, or is one.
+    /// Parses an argument that is a secret, `-` or `@file`. `label` names the secret in errors.
     pub(crate) fn parse(argument: &str, what: &str) -> Result<Self, Failure> {
         match argument.strip_prefix('@') {
             Some("") => Err(Failure::local(format!(
-                "Error: no file name after @ ({what})"
+                "Error: missing file name after @ ({what})"
             ))),
             Some(path) => Ok(Self::File(PathBuf::from(path))),
             None if argument == "-" => Ok(Self::Stdin),
@@ -41,7 +41,7 @@ impl Source {
         }
     }
 
-    /// Fetches the secret, without the line end that closes it.
+    /// Reads the secret and trims surrounding whitespace.
     pub(crate) async fn read(&self, what: &str, console: &mut Console) -> Result<Secret, Failure> {
         let secret = match self {
             Self::Argument(secret) => {
@@ -62,7 +62,7 @@ impl Source {
         Ok(secret)
     }
 
-    /// Fetches bytes as they are, none trimmed; on a terminal, a line of text.
+    /// Reads the secret's bytes without trimming. On a terminal, reads one line.
     pub(crate) async fn read_bytes(
         &self,
         what: &str,
@@ -90,8 +90,8 @@ impl Source {
     }
 }
 
-/// Reads a password from where it is; on a terminal it is asked for if nobody says. Only the line end behind it
-/// isn't a part of it.
+/// Reads a password from `source`, or prompts for it. Strips only the trailing newline, because
+/// other whitespace may be part of the password.
 pub(crate) async fn password(
     source: Option<Source>,
     console: &mut Console,
@@ -102,29 +102,29 @@ pub(crate) async fn password(
     };
     let bytes = source.read_bytes(what, console).await?;
     let text = std::str::from_utf8(&bytes)
-        .map_err(|_| Failure::local(format!("Error: {what} isn't UTF-8 text")))?;
+        .map_err(|_| Failure::local(format!("Error: {what} is not valid UTF-8")))?;
     Ok(without_line_end(text))
 }
 
-/// Tells once that a secret shouldn't stand where it does.
+/// Warns that a secret was passed as an argument.
 fn warn(what: &str, console: &mut Console) {
     console.error(&format!(
-        "WARNING! {what} stands on the command line, where other users of this machine can read it. \
-         Give - to be asked for it, or @file."
+        "WARNING! {what} was passed on the command line, where other users of this machine \
+         can read it. Use - to read it from standard input, or @file."
     ));
 }
 
-/// Asks for a secret on the terminal, without showing it.
+/// Prompts for a secret on the terminal, with echo off.
 pub(crate) async fn prompt(what: &str, console: &mut Console) -> Result<Secret, Failure> {
     let line = prompt_exactly(what, console).await?;
     Ok(trimmed(line.expose()))
 }
 
-/// The same with the white space around it, which may be a part of a password.
+/// Like [`prompt`], but keeps surrounding whitespace, which may be part of a password.
 async fn prompt_exactly(what: &str, console: &mut Console) -> Result<Secret, Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::local(format!(
-            "Error: standard input isn't a terminal, so {what} can't be asked for.\nGive - to \
+            "Error: cannot prompt for {what}: standard input is not a terminal.\nUse - to \
              read it from standard input, or @file to read it from a file."
         )));
     }
@@ -138,19 +138,19 @@ async fn prompt_exactly(what: &str, console: &mut Console) -> Result<Secret, Fai
     })
     .await;
     drop(echo);
-    // The line end that was typed wasn't shown.
+    // The typed newline was not echoed.
     console.error("");
     line.map_err(|error| failed(&error))
 }
 
-/// The prompt goes to standard error, so that the output can be piped.
+/// Writes the prompt to standard error, so that standard output can be piped.
 fn eprint_prompt(what: &str) {
     use std::io::Write;
     let mut err = io::stderr().lock();
     let _ = write!(err, "{what} (will be hidden): ").and_then(|()| err.flush());
 }
 
-/// Runs a read that blocks beside the runtime, so that Ctrl-C is seen meanwhile.
+/// Runs a blocking read on another thread, so that the runtime can still handle Ctrl-C.
 async fn blocking<F>(read: F) -> io::Result<Secret>
 where
     F: FnOnce() -> io::Result<Secret> + Send + 'static,
@@ -170,7 +170,7 @@ fn read_all(from: impl Read) -> io::Result<Secret> {
     let mut text = Zeroizing::new(String::new());
     from.take(SECRET_BYTES_MAX + 1).read_to_string(&mut text)?;
     if text.len() as u64 > SECRET_BYTES_MAX {
-        return Err(io::Error::other("longer than 64 KiB"));
+        return Err(io::Error::other("input exceeds 64 KiB"));
     }
     Ok(trimmed(&text))
 }
@@ -179,12 +179,12 @@ fn all_bytes(from: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
     from.take(SECRET_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > SECRET_BYTES_MAX {
-        return Err(io::Error::other("longer than 64 KiB"));
+        return Err(io::Error::other("input exceeds 64 KiB"));
     }
     Ok(bytes)
 }
 
-/// The secret without the white space around it: editors and `echo` add line ends.
+/// Strips surrounding whitespace, such as the newline that editors and `echo` add.
 fn trimmed(text: &str) -> Secret {
     Secret::new(text.trim())
 }
@@ -198,7 +198,7 @@ fn unreadable(what: &str, place: &str, error: &io::Error) -> Failure {
     Failure::local(format!("Error reading {what} from {place}: {error}"))
 }
 
-/// Turns the terminal's echo off, and on again when dropped: on Ctrl-C too.
+/// Disables terminal echo until dropped, which also happens on Ctrl-C.
 struct EchoOff(Termios);
 
 impl EchoOff {
@@ -213,7 +213,7 @@ impl EchoOff {
 
 impl Drop for EchoOff {
     fn drop(&mut self) {
-        // Nothing can be done where the terminal is gone.
+        // This fails only if the terminal has been closed.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }

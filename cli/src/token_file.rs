@@ -1,5 +1,5 @@
-//! Where the command line has its token from, and where it keeps it: the environment wins over files in the
-//! home folder.
+//! Finds and stores the CLI's token. The environment takes precedence over the token files in the
+//! home directory.
 
 use std::{
     fs::{self, OpenOptions, Permissions},
@@ -13,12 +13,12 @@ use zeroize::Zeroizing;
 
 use crate::{console::Console, env::Env, failure::Failure};
 
-/// The file that is written, and looked at first.
+/// Tenure's token file. It is read first, and is the only one that is written.
 const OWN: &str = ".tenure-token";
-/// That of Vault's command line.
+/// The Vault CLI's token file.
 const VAULTS: &str = ".vault-token";
 
-/// The token to call with, if there is one.
+/// Returns the current token, if there is one.
 pub(crate) fn find(env: &Env, console: &mut Console) -> Result<Option<Secret>, Failure> {
     if let Some(token) = env.setting("TOKEN") {
         return Ok(Some(Secret::new(token)));
@@ -49,18 +49,18 @@ fn read(path: &Path, console: &mut Console) -> Result<Option<Secret>, Failure> {
     }
     if metadata.permissions().mode() & 0o077 != 0 {
         console.error(&format!(
-            "WARNING! Other users may read {0}: chmod 600 {0}",
+            "WARNING! {0} is accessible to other users. Run: chmod 600 {0}",
             path.display()
         ));
     }
     Ok(Some(token))
 }
 
-/// Keeps a token for the next commands, where nobody else can read it, and says where that is.
+/// Stores the token in a file that only its owner can read, and returns the file's path.
 pub(crate) fn store(token: &str, env: &Env) -> io::Result<PathBuf> {
     let path = env
         .home_file(OWN)
-        .ok_or_else(|| io::Error::other("no home folder"))?;
+        .ok_or_else(|| io::Error::other("HOME is not set"))?;
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)

@@ -1,4 +1,5 @@
-//! The binary against a server in this process: what it sends, what it prints, how it ends.
+//! Runs the binary against an in-process fake server, and checks its requests, output and exit
+//! codes.
 
 #![allow(clippy::unwrap_used)]
 
@@ -20,10 +21,10 @@ use tonic::Code;
 #[path = "../../client/tests/fake/mod.rs"]
 mod fake;
 
-/// No run takes longer.
+/// The timeout for each command.
 const BOUND: Duration = Duration::from_secs(60);
 
-/// A fake server and a home folder for the binary.
+/// A fake server and a home directory for the binary.
 struct Setup {
     server: Running,
     home: TempDir,
@@ -76,7 +77,7 @@ impl Setup {
     async fn run_with_input(&self, args: &[&str], input: &str) -> Output {
         let mut child = self.command(args).stdin(Stdio::piped()).spawn().unwrap();
         let mut stdin = child.stdin.take().unwrap();
-        // The command may refuse before it reads.
+        // The command may fail before it reads its input.
         let _ = stdin.write_all(input.as_bytes()).await;
         drop(stdin);
         timeout(BOUND, child.wait_with_output())
@@ -162,7 +163,7 @@ async fn token_create_without_flags_leaves_the_choice_to_the_server() {
     let setup = Setup::new().await;
     setup.run(&["token", "create", "-ttl=0"]).await;
     let sent = setup.fake().state().last_create.clone().unwrap();
-    // Its own request id aside, under which it may be sent again.
+    // Only the request ID is set, which makes retries safe.
     assert!(!sent.request_id.is_empty());
     let nothing = v1::CreateTokenRequest {
         request_id: sent.request_id.clone(),
@@ -258,7 +259,7 @@ async fn token_lookup_takes_the_token_from_everywhere_but_the_arguments() {
         .await;
     assert_eq!(by_accessor["data"]["id"], "");
     assert_eq!(by_accessor["data"]["accessor"], "accessor-1");
-    // As many manuals have it.
+    // Many guides use this form.
     let by_accessor = setup
         .json(&["token", "lookup", "-accessor=accessor-1"])
         .await;
@@ -329,7 +330,6 @@ async fn token_renew_and_revoke_reach_their_targets() {
     );
 }
 
-/// Planted bug: the second right isn't tried. Caught.
 #[tokio::test]
 async fn an_orphan_is_made_by_either_right() {
     let setup = Setup::new().await;
@@ -346,7 +346,8 @@ async fn an_orphan_is_made_by_either_right() {
     let sent = setup.fake().state().last_create.clone().unwrap();
     assert!(sent.no_parent && !sent.orphan, "{sent:?}");
 
-    // Others aren't made twice, and who has neither right is refused.
+    // A token that is not an orphan is not retried, and an orphan is denied if both permissions are
+    // missing.
     setup.fake().push(denied());
     assert_eq!(code(&setup.run(&["token", "create"]).await), 2);
     setup.fake().push(denied());
@@ -384,7 +385,7 @@ async fn exit_codes_tell_usage_connection_and_refusal_apart() {
     ] {
         let output = setup.run(args).await;
         assert_eq!(code(&output), expected, "{args:?}: {}", err(&output));
-        // What is asked for goes to standard output, complaints to standard error.
+        // Requested output goes to stdout, and errors go to stderr.
         assert_eq!(out(&output).is_empty(), expected != 0, "{args:?}");
         assert_eq!(err(&output).is_empty(), expected == 0, "{args:?}");
     }
@@ -410,7 +411,7 @@ async fn exit_codes_tell_usage_connection_and_refusal_apart() {
 #[tokio::test]
 async fn status_says_by_its_exit_code_whether_the_server_is_open() {
     let mut setup = Setup::new().await;
-    // Needs no token.
+    // `status` needs no token.
     setup.env.remove("TENURE_TOKEN");
     let output = setup.run(&["status"]).await;
     assert_eq!(code(&output), 0, "{}", err(&output));
@@ -478,12 +479,12 @@ async fn an_operator_initialises_unseals_and_seals() {
         .run_with_input(&["operator", "unseal", "-"], "abcd")
         .await;
     assert_eq!(code(&output), 2);
-    // In the arguments: taken with a warning, and not repeated.
+    // A key passed as an argument is accepted with a warning that does not include it.
     let output = setup.run(&["operator", "unseal", &hex]).await;
     assert_eq!(code(&output), 0);
     assert!(err(&output).contains("WARNING!"), "{}", err(&output));
     assert!(!err(&output).contains(&hex), "{}", err(&output));
-    // Nothing to ask: standard input isn't a terminal.
+    // The CLI cannot prompt, because standard input is not a terminal.
     assert_eq!(code(&setup.run(&["operator", "unseal"]).await), 1);
     assert_eq!(SHARE.to_vec(), hex::decode(hex).unwrap());
 
@@ -570,7 +571,7 @@ async fn the_token_comes_from_the_environment_then_from_the_token_files() {
     let lookup = ["token", "lookup"];
     setup.set("VAULT_TOKEN", "wrong");
     assert_eq!(code(&setup.run(&lookup).await), 0);
-    // Set to nothing counts as not set.
+    // An empty variable counts as unset.
     setup.set("TENURE_TOKEN", "");
     assert_eq!(code(&setup.run(&lookup).await), 2);
     setup.env.remove("VAULT_TOKEN");
@@ -612,7 +613,7 @@ async fn login_gets_a_token_and_keeps_it_for_the_next_commands() {
         shown.contains("token                hvs.fake-login-canary\n"),
         "{shown}"
     );
-    // The one of the environment is still called with.
+    // The token in the environment still takes precedence.
     let told = err(&output);
     assert!(
         told.contains("takes precedence") && told.contains("be careful"),
@@ -669,13 +670,13 @@ async fn login_shows_what_other_systems_have_given() {
         assert_eq!((sent.path.as_str(), &*sent.data), (path, data.as_bytes()));
         assert!(!err(&output).contains("canary"), "{}", err(&output));
     }
-    // Of the environment, as with Vault.
+    // The token can come from the environment, as in Vault.
     let variable = "VAULT_AUTH_GITHUB_TOKEN".to_owned();
     setup.env.insert(variable, "other".to_owned());
     setup.run(&["login", "-method=github"]).await;
     let (sent, _) = setup.fake().state().last_login.clone().unwrap();
     assert_eq!(sent.data, br#"{"token":"other"}"#);
-    // Here is no pod.
+    // The test does not run in a pod, so there is no service account token.
     for wrong in [
         &["login", "-method=kubernetes", "jwt=canary"][..],
         &["login", "-method=kubernetes", "role=shop"],
@@ -711,7 +712,7 @@ async fn login_takes_a_token_that_is_there_already() {
     assert_eq!(std::fs::read_to_string(&file).unwrap(), ROOT);
     let output = setup.run_with_input(&["login", "-"], "hvs.unknown").await;
     assert_eq!(code(&output), 2);
-    // What was there stays.
+    // A failed login leaves the stored token unchanged.
     assert_eq!(
         out(&setup.run(&["print", "token"]).await),
         format!("{ROOT}\n")
@@ -818,7 +819,7 @@ async fn ctrl_c_ends_with_130() {
 #[tokio::test]
 async fn a_lease_lives_from_grant_to_revoke() {
     let setup = Setup::new().await;
-    // Byte by byte, from standard input: the line end is part of it.
+    // The payload is read byte for byte, including the newline.
     let output = setup
         .run_with_input(
             &[
@@ -886,7 +887,7 @@ async fn leases_are_listed_counted_and_revoked_by_prefix() {
     assert_eq!(table.lines().count(), 2 + 5, "{table}");
     let output = setup.run(&["lease", "list", "-limit=1"]).await;
     assert_eq!(out(&output).lines().count(), 2 + 1);
-    assert!(err(&output).contains("more"), "{}", err(&output));
+    assert!(err(&output).contains("More leases"), "{}", err(&output));
     let counted = setup
         .run(&["lease", "count", "-field=lease_count", "a"])
         .await;
@@ -922,7 +923,7 @@ async fn a_payload_in_the_arguments_is_taken_with_a_warning_that_does_not_repeat
     assert_eq!(code(&setup.run(&["lease", "grant", "a", &source]).await), 1);
 }
 
-/// A message of a watch.
+/// Returns a watch response.
 fn shown(revision: u64, event: Option<v1::LeaseEvent>) -> v1::WatchResponse {
     v1::WatchResponse {
         events: event.into_iter().collect(),
@@ -962,7 +963,7 @@ async fn a_watch_shows_a_line_an_event_and_says_what_to_do_when_events_are_gone(
         out(&output),
         "1970-01-01T00:00:00Z  granted  a/b  (revision 8)\n  revoked  token acc  (revision 9)\n"
     );
-    // It went on behind what was shown.
+    // The watch resumed after the last event that it printed.
     assert_eq!(setup.fake().state().watched_from, [Some(7), Some(9)]);
     assert_eq!(code(&output), 2);
     let told = err(&output);

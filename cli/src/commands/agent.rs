@@ -1,4 +1,4 @@
-//! `tenure agent`: hands over to the agent crate. It must hold no logic of its own.
+//! `tenure agent`. All logic is in the agent crate.
 
 use std::path::PathBuf;
 
@@ -7,50 +7,48 @@ use tenure_edge::config::{LogFormat, LogLevel};
 
 use crate::{connection::ConnectionArgs, failure::Failure};
 
-/// How a first configuration looks.
+/// Help text, with a minimal configuration.
 pub(super) const HELP: &str = "\
-Logs in for the services of this machine, so that they never handle a token: writes the token into files, answers
-their requests with it, and makes files of secrets.
+The agent logs in on behalf of local services. It writes the token to files, adds it to proxied
+requests, and renders secrets into files. A minimal configuration:
 
-    $ cat agent.hcl
-    auto_auth {
-      method \"approle\" {
-        config = {
-          role_id_file_path   = \"/etc/tenure/role-id\"
-          secret_id_file_path = \"/run/tenure/secret-id\"
-        }
-      }
-      sink \"file\" {
-        config = { path = \"/run/tenure/token\" }
+  auto_auth {
+    method \"approle\" {
+      config = {
+        role_id_file_path   = \"/etc/tenure/role-id\"
+        secret_id_file_path = \"/run/tenure/secret-id\"
       }
     }
-    vault {
-      address = \"https://tenure.example.com:8200\"
+    sink \"file\" {
+      config = { path = \"/run/tenure/token\" }
     }
+  }
+  vault {
+    address = \"https://tenure.example.com:8200\"
+  }
 
-    $ tenure agent -config=agent.hcl
-
-SIGTERM and SIGINT end it in order; SIGHUP has it read its configuration and certificates again. The flags above go
-before the environment, and that before the files. Exit codes: 0 told to stop, or done; 1 an error; with exec that
-of its program.";
+Flags override the environment, which overrides the configuration files. SIGTERM and SIGINT stop
+the agent gracefully. SIGHUP reloads its configuration and certificates. The exit code is 0 after a
+normal stop and 1 after an error. With an exec stanza, it is the child process's exit code.";
 
 /// Flags of `tenure agent`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AgentArgs {
-    /// Configuration file (HCL or JSON) or a folder of such files; may be given several times. Without it
-    /// TENURE_CONFIG, VAULT_CONFIG holds the configuration, in base64
+    /// Configuration file (HCL or JSON) or directory; may be repeated. Default: the base64-encoded
+    /// configuration in TENURE_CONFIG or VAULT_CONFIG
     #[arg(long, value_name = "PATH")]
     config: Vec<PathBuf>,
 
-    /// How much is logged: trace, debug, info, warn or error. Also TENURE_LOG_LEVEL, VAULT_LOG_LEVEL
+    /// Log level: trace, debug, info, warn or error. Environment: TENURE_LOG_LEVEL or
+    /// VAULT_LOG_LEVEL
     #[arg(long, value_name = "LEVEL", value_parser = LogLevel::parse)]
     log_level: Option<LogLevel>,
 
-    /// How it is logged: standard or json. Also TENURE_LOG_FORMAT, VAULT_LOG_FORMAT
+    /// Log format: standard or json. Environment: TENURE_LOG_FORMAT or VAULT_LOG_FORMAT
     #[arg(long, value_name = "FORMAT", value_parser = LogFormat::parse)]
     log_format: Option<LogFormat>,
 
-    /// End once each sink has the token and each template is written
+    /// Exit after writing the token to every sink and rendering every template
     #[arg(long)]
     exit_after_auth: bool,
 
@@ -58,7 +56,7 @@ pub(crate) struct AgentArgs {
     connection: ConnectionArgs,
 }
 
-/// Runs an agent until it is told to stop, and answers with the exit code.
+/// Runs the agent until it stops, and returns the exit code.
 pub(super) fn run(args: AgentArgs) -> Result<u8, Failure> {
     let connection = args.connection;
     let options = tenure_agent::Options {

@@ -1,5 +1,5 @@
-//! `tenure agent-inject`: hands over to the agent crate. Its flags for pods are those that the list of
-//! annotations names.
+//! `tenure agent-inject`. All logic is in the agent crate, whose annotation table also defines the
+//! flags for pod defaults.
 
 use std::path::PathBuf;
 
@@ -11,36 +11,36 @@ use tenure_edge::config::{LogConfig, LogFormat, LogLevel};
 
 use crate::failure::{Failure, code};
 
-/// How it is used.
-pub(super) const HELP: &str = "\
-Answers the API server of a Kubernetes cluster: pods that ask for an agent by their annotations get one. The flags are
-those of vault-k8s, and so are the variables of the environment, which count where a flag isn't given. The certificate
-is read again when it changes. deploy/kubernetes/agent has the manifests, docs/agent-kubernetes.md the annotations.";
+/// Help text.
+pub(super) const HELP: &str = "Adds an agent to each pod that requests one with annotations. The flags and \
+     environment variables match vault-k8s; flags take precedence. The TLS certificate is \
+     reloaded when it changes. See deploy/kubernetes/agent for the manifests and \
+     docs/agent-kubernetes.md for the annotations.";
 
 /// Flags of `tenure agent-inject`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AgentInjectArgs {
-    /// Address to listen on; :8080 is every address of the machine
+    /// Address to listen on; :8080 listens on all interfaces
     #[arg(long, value_name = "HOST:PORT", default_value = ":8080")]
     #[arg(env = "AGENT_INJECT_LISTEN", hide_env_values = true)]
     listen: String,
 
-    /// File of the certificate that the API server sees (PEM)
+    /// PEM file of the certificate to present to the Kubernetes API server
     #[arg(long, value_name = "FILE", env = "AGENT_INJECT_TLS_CERT_FILE")]
     #[arg(hide_env_values = true)]
     tls_cert_file: PathBuf,
 
-    /// File of its private key (PEM)
+    /// PEM file of the certificate's private key
     #[arg(long, value_name = "FILE", env = "AGENT_INJECT_TLS_KEY_FILE")]
     #[arg(hide_env_values = true)]
     tls_key_file: PathBuf,
 
-    /// How much is logged: trace, debug, info, warn or error
+    /// Log level: trace, debug, info, warn or error
     #[arg(long, value_name = "LEVEL", value_parser = LogLevel::parse, default_value = "info")]
     #[arg(env = "AGENT_INJECT_LOG_LEVEL", hide_env_values = true)]
     log_level: LogLevel,
 
-    /// How it is logged: standard or json
+    /// Log format: standard or json
     #[arg(long, value_name = "FORMAT", value_parser = LogFormat::parse, default_value = "standard")]
     #[arg(env = "AGENT_INJECT_LOG_FORMAT", hide_env_values = true)]
     log_format: LogFormat,
@@ -49,7 +49,7 @@ pub(crate) struct AgentInjectArgs {
     pods: PodArgs,
 }
 
-/// What counts for pods that don't say it by an annotation.
+/// Defaults for pods that do not set the corresponding annotation.
 #[derive(Clone, Debug)]
 struct PodArgs(Defaults);
 
@@ -68,9 +68,9 @@ impl Args for PodArgs {
                 .help(format!("{about}{default}. Annotation: {}", annotation.name))
                 .env(variable)
                 .hide_env_values(true)
-                .help_heading("Pods that say nothing else")
+                .help_heading("Pod defaults")
                 .value_parser(move |value: &str| match value {
-                    // A variable that is set to nothing counts as not set.
+                    // An empty variable counts as unset.
                     "" => Ok(String::new()),
                     value => takes.check(value).map(|()| value.to_owned()),
                 });
@@ -110,7 +110,7 @@ impl FromArgMatches for PodArgs {
     }
 }
 
-/// Answers until it is told to stop, and gives the exit code.
+/// Runs the webhook until it stops, and returns the exit code.
 pub(super) fn run(args: AgentInjectArgs) -> Result<u8, Failure> {
     let done = serve(InjectorOptions {
         listen: args.listen,

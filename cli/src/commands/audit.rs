@@ -1,4 +1,4 @@
-//! `tenure audit …`: the audit devices of a node.
+//! `tenure audit`: manages the audit devices of one node.
 
 use std::collections::BTreeMap;
 
@@ -11,24 +11,24 @@ use crate::{
     output::audit_report,
 };
 
-/// The commands on audit devices.
+/// Subcommands of `tenure audit`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum AuditCommand {
-    /// List the devices of the node that is asked
+    /// List the audit devices of the connected node
     List(ListArgs),
-    /// Make a device on the node that is asked, until it ends. Its configuration must allow that; devices that last
-    /// belong there
+    /// Enable an audit device on the connected node until it restarts. The node's configuration
+    /// must allow this. Define permanent devices in the configuration
     Enable(EnableArgs),
-    /// End a device that was made so
+    /// Disable an audit device that was enabled through the API
     Disable(DisableArgs),
-    /// Show what stands for a value in the records of a device
+    /// Print the hash that an audit device logs for a value
     Hash(HashArgs),
 }
 
 /// Flags of `tenure audit list`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListArgs {
-    /// Show the options, too
+    /// Include each device's options
     #[arg(long)]
     detailed: bool,
 
@@ -39,19 +39,19 @@ pub(crate) struct ListArgs {
 /// Flags of `tenure audit enable`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EnableArgs {
-    /// What it is: file or stdout
+    /// Device type: file or stdout
     #[arg(value_name = "TYPE")]
     kind: String,
 
-    /// Options of its type, such as file_path=/var/log/tenure/audit.log
+    /// Device options, such as file_path=/var/log/tenure/audit.log
     #[arg(value_name = "KEY=VALUE")]
     options: Vec<String>,
 
-    /// Its name. Not given: its type
+    /// Device name. Default: the type
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
 
-    /// For people
+    /// Description of the device
     #[arg(
         long,
         value_name = "TEXT",
@@ -60,7 +60,7 @@ pub(crate) struct EnableArgs {
     )]
     description: String,
 
-    /// Taken as Vault takes it: each device is of one node alone
+    /// Accepted for compatibility with Vault. Every audit device is local to its node
     #[arg(long)]
     local: bool,
 
@@ -71,7 +71,7 @@ pub(crate) struct EnableArgs {
 /// Flags of `tenure audit disable`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DisableArgs {
-    /// Its name
+    /// Device name
     #[arg(value_name = "PATH")]
     path: String,
 
@@ -82,11 +82,11 @@ pub(crate) struct DisableArgs {
 /// Flags of `tenure audit hash`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct HashArgs {
-    /// Name of the device
+    /// Device name
     #[arg(value_name = "PATH")]
     path: String,
 
-    /// The value
+    /// Value to hash
     #[arg(value_name = "INPUT")]
     input: String,
 
@@ -103,7 +103,7 @@ pub(crate) async fn run(command: AuditCommand, context: &mut Context<'_>) -> Res
     }
 }
 
-/// A name as people write it: slashes at its ends don't count.
+/// Strips leading and trailing slashes.
 fn trimmed(text: &str) -> &str {
     text.trim_matches('/')
 }
@@ -126,7 +126,7 @@ async fn enable(args: EnableArgs, context: &mut Context<'_>) -> Result<u8, Failu
     let options = args.options.iter().map(|option| {
         let parts = option.split_once('=');
         let parts = parts.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        parts.ok_or_else(|| Failure::local("Error: options are given as key=value"))
+        parts.ok_or_else(|| Failure::local("Error: options must have the form key=value"))
     });
     let options = options.collect::<Result<BTreeMap<_, _>, _>>()?;
     let path = trimmed(args.path.as_deref().unwrap_or(&args.kind));

@@ -1,4 +1,4 @@
-//! `tenure auth …`: auth methods.
+//! `tenure auth`: manages auth methods.
 
 use clap::{Args, Subcommand};
 
@@ -9,19 +9,19 @@ use super::{
 };
 use crate::failure::{Failure, code};
 
-/// The commands on auth methods.
+/// Subcommands of `tenure auth`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum AuthCommand {
     #[command(flatten)]
     Mounts(MountsCommand),
-    /// Show how to log in by an auth method
+    /// Print login instructions for an auth method
     Help(HelpArgs),
 }
 
 /// Flags of `tenure auth help`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct HelpArgs {
-    /// The type of the method, such as userpass, or the path that it is enabled at
+    /// Auth method type, such as userpass, or its mount path
     #[arg(value_name = "TYPE|PATH")]
     method: String,
 
@@ -45,7 +45,7 @@ async fn help(args: HelpArgs, context: &mut Context<'_>) -> Result<u8, Failure> 
     Ok(code::OK)
 }
 
-/// The method that is enabled at a path.
+/// Returns the type of the auth method mounted at the given path.
 async fn at_path(args: &HelpArgs, context: &mut Context<'_>) -> Result<Method, Failure> {
     let client = context.client(&args.common)?;
     let enabled = client.list_auth_methods().await;
@@ -59,7 +59,8 @@ async fn at_path(args: &HelpArgs, context: &mut Context<'_>) -> Result<Method, F
     Method::find(&found.r#type).ok_or_else(|| {
         let kind = found.r#type;
         Failure::local(format!(
-            "Error: `tenure login` doesn't know {kind:?}: see `tenure path-help {path}`"
+            "Error: `tenure login` does not support the {kind:?} method; see `tenure \
+             path-help {path}`"
         ))
     })
 }

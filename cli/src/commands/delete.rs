@@ -8,7 +8,7 @@ use crate::failure::Failure;
 /// Flags of `tenure delete`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DeleteArgs {
-    /// The path
+    /// Path to delete
     #[arg(value_name = "PATH")]
     path: String,
 

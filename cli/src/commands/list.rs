@@ -11,24 +11,24 @@ use crate::{
     output::{keys_report, print_warnings},
 };
 
-/// Names that are asked for at once.
+/// Keys per request.
 const PAGE_ROWS: u32 = 500;
-/// Most names that are shown: they are sorted here.
+/// The maximum number of keys. All keys are held in memory for sorting.
 const NAMES_MAX: usize = 100_000;
 
-/// What is listed.
+/// The depth of a listing.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Levels {
-    /// The names in the folder.
+    /// Only the direct children of the path.
     One,
-    /// The secrets in it and in all folders below it.
+    /// All secrets under the path, recursively.
     All,
 }
 
 /// Flags of `tenure list` and `tenure scan`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListArgs {
-    /// The folder, such as secret/metadata/
+    /// Path to list, such as secret/metadata/
     #[arg(value_name = "PATH")]
     path: String,
 
@@ -46,7 +46,7 @@ pub(crate) async fn run(
     show(levels, &client, path, &args.common, context).await
 }
 
-/// Shows what is listed at a path.
+/// Lists `path` and prints the keys.
 pub(super) async fn show(
     levels: Levels,
     client: &Client,
@@ -99,7 +99,7 @@ async fn all(
         warnings.extend(page_warnings);
         if keys.len() > NAMES_MAX {
             return Err(Failure::local(format!(
-                "Error: more than {NAMES_MAX} names lie there"
+                "Error: the path has more than {NAMES_MAX} keys; list a longer prefix"
             )));
         }
         page_token = next;

@@ -1,4 +1,4 @@
-//! The commands, one file each, and what they share: flags, the runtime, Ctrl-C.
+//! The commands, one per file, and their shared flags, runtime and Ctrl-C handling.
 
 mod agent;
 mod agent_inject;
@@ -45,101 +45,103 @@ use crate::{
     output::{OutputArgs, wrapped_report},
 };
 
-/// Every command of `tenure`.
+/// The top-level commands.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Run a server
+    /// Start a server
     Server(server::ServerArgs),
-    /// Run an agent beside services: it logs in for them, and keeps tokens and secrets alive
+    /// Start an agent that logs in for local services and renews their tokens and leases
     #[command(after_help = agent::HELP)]
     Agent(Box<agent::AgentArgs>),
-    /// Give agents to the pods of a Kubernetes cluster that ask for one: its API server calls this webhook
+    /// Start the Kubernetes admission webhook that injects agents into annotated pods
     #[command(after_help = agent_inject::HELP)]
     AgentInject(Box<agent_inject::AgentInjectArgs>),
-    /// Show whether a server is initialised and sealed. Exits 0 when it is unsealed, 2 when
-    /// it is sealed or not initialised, 1 on an error
+    /// Print a server's seal and HA status. Exits 0 if unsealed, 2 if sealed or uninitialized, and
+    /// 1 on error
     Status(status::StatusArgs),
-    /// Create, show, renew and revoke tokens
+    /// Create, look up, renew and revoke tokens
     #[command(subcommand, arg_required_else_help = true)]
     Token(token::TokenCommand),
-    /// Get a token by a name and a password, or take one that you have, for the next commands
+    /// Log in with an auth method or a token, and store the token for later commands
     #[command(after_help = login::HELP)]
     Login(Box<login::LoginArgs>),
-    /// Enable, list, tune, move and disable auth methods, and show how to log in by them
+    /// Enable, list, tune, move and disable auth methods
     #[command(
         subcommand,
         arg_required_else_help = true,
         disable_help_subcommand = true
     )]
     Auth(auth::AuthCommand),
-    /// Show the token that commands call with
+    /// Print the CLI's current settings
     #[command(subcommand, arg_required_else_help = true)]
     Print(print::PrintCommand),
-    /// Read a path
+    /// Read data from a path
     Read(read::ReadArgs),
-    /// Write a path
+    /// Write data to a path
     #[command(after_help = crate::data_input::HELP)]
     Write(write::WriteArgs),
-    /// Change fields of what is at a path and keep the others
+    /// Update some fields at a path and keep the others
     #[command(after_help = crate::data_input::HELP)]
     Patch(patch::PatchArgs),
-    /// List the names under a path
+    /// List the keys under a path
     List(list::ListArgs),
-    /// List all secrets below a path, whatever folders they are in
+    /// List all secrets under a path, recursively
     Scan(list::ListArgs),
-    /// Delete a path
+    /// Delete the data at a path
     Delete(delete::DeleteArgs),
-    /// Show a wrapped answer. That ends its token: it is shown once
+    /// Unwrap a wrapped response. The wrapping token works only once
     #[command(after_help = token::SECRETS)]
     Unwrap(unwrap::UnwrapArgs),
-    /// Read and write secrets of the key/value engine, of either version
+    /// Read and write secrets in a key/value engine, version 1 or 2
     #[command(subcommand, arg_required_else_help = true)]
     Kv(kv::KvCommand),
     /// Enable, list, tune, move and disable secrets engines
     #[command(subcommand, arg_required_else_help = true)]
     Secrets(mounts::MountsCommand),
-    /// Show what a mount does, or what a path under it takes
+    /// Print the API help for a mount or path
     PathHelp(path_help::PathHelpArgs),
-    /// Put resources on lease; show, renew, keep alive, revoke, list, count and watch leases
+    /// Grant, look up, renew, revoke, list and watch leases
     #[command(subcommand, arg_required_else_help = true)]
     Lease(lease::LeaseCommand),
-    /// Write, show, list, delete and format policies
+    /// Write, read, list, delete and format policies
     #[command(subcommand, arg_required_else_help = true)]
     Policy(policy::PolicyCommand),
-    /// List, enable and disable audit devices, and find values in their records
+    /// List, enable and disable audit devices, and hash values to search audit logs
     #[command(subcommand, arg_required_else_help = true)]
     Audit(audit::AuditCommand),
-    /// Set, show, list and remove quotas: rate limits and lease counts
+    /// Manage rate limits and lease count quotas
     #[command(subcommand, arg_required_else_help = true)]
     Quota(quota::QuotaCommand),
-    /// Initialise, unseal, seal and change the cluster
+    /// Initialize, unseal, back up and manage the cluster
     #[command(subcommand, arg_required_else_help = true)]
     Operator(operator::OperatorCommand),
-    /// Show the version
+    /// Print the CLI's version
     Version(version::VersionArgs),
-    /// Show which versions have run the cluster, and since when
+    /// List the versions that the cluster has run
     VersionHistory(version_history::VersionHistoryArgs),
 }
 
-/// Flags of every command that calls a server.
+/// Connection and output flags, shared by most commands that call a server.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct CommonArgs {
     #[command(flatten)]
     pub(crate) connection: ConnectionArgs,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
-    /// Wrap the answer: it waits for so long behind a token, and `tenure unwrap` shows it, once. Also
-    /// TENURE_WRAP_TTL, VAULT_WRAP_TTL
+    /// Wrap the response in a single-use token with this TTL; see `tenure unwrap`. Environment:
+    /// TENURE_WRAP_TTL or VAULT_WRAP_TTL
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, help_heading = "Output")]
     pub(crate) wrap_ttl: Option<Duration>,
 }
 
 impl CommonArgs {
-    /// For how long the answer is to be wrapped, if it is to be.
+    /// Returns the wrapping TTL, if response wrapping was requested.
     fn wrap_ttl(&self, env: &Env) -> Result<Option<Duration>, Failure> {
         let ttl = match (self.wrap_ttl, env.setting("WRAP_TTL")) {
             (None, Some(text)) => Some(duration::parse(&text).map_err(|error| {
-                Failure::local(format!("Error: WRAP_TTL of the environment: {error}"))
+                Failure::local(format!(
+                    "Error in TENURE_WRAP_TTL or VAULT_WRAP_TTL: {error}"
+                ))
             })?),
             (ttl, _) => ttl,
         };
@@ -147,22 +149,22 @@ impl CommonArgs {
     }
 }
 
-/// What a command works with.
+/// The environment and console of a running command.
 pub(crate) struct Context<'a> {
     pub(crate) env: &'a Env,
     pub(crate) console: &'a mut Console,
-    /// Whose answers are to be wrapped, and how that is shown.
+    /// The client that requests wrapped responses, and the flags for printing the wrapping token.
     wrapping: Option<(Client, OutputArgs)>,
 }
 
 impl Context<'_> {
-    /// A client with the token of the environment.
+    /// Returns a client that sends the current token.
     fn client(&mut self, common: &CommonArgs) -> Result<Client, Failure> {
         let client = common.connection.client(self.env, self.console)?;
         self.wrapping(client, common)
     }
 
-    /// The same client for answers that are wrapped, if the flags ask for it.
+    /// Enables response wrapping on `client` if the flags or the environment request it.
     fn wrapping(&mut self, client: Client, common: &CommonArgs) -> Result<Client, Failure> {
         let Some(ttl) = common.wrap_ttl(self.env)? else {
             return Ok(client);
@@ -172,7 +174,8 @@ impl Context<'_> {
         Ok(client)
     }
 
-    /// Shows where the answer waits, if it was wrapped: the command itself has nothing to show then.
+    /// Prints the wrapping token if the response was wrapped. It replaces the command's own result,
+    /// because the command received no data.
     fn show_wrapped(&mut self, done: Result<u8, Failure>) -> Result<u8, Failure> {
         let Some((client, output)) = self.wrapping.take() else {
             return done;
@@ -197,13 +200,13 @@ impl Context<'_> {
         Ok(code::OK)
     }
 
-    /// A client without a token.
+    /// Returns a client that sends no token.
     fn anonymous(&self, common: &CommonArgs) -> Result<Client, Failure> {
         common.connection.anonymous(self.env)
     }
 }
 
-/// Runs a command and answers with its exit code.
+/// Runs a command and returns its exit code.
 pub(crate) fn run(command: Command, env: &Env, console: &mut Console) -> Result<u8, Failure> {
     let mut context = Context {
         env,
@@ -216,7 +219,7 @@ pub(crate) fn run(command: Command, env: &Env, console: &mut Console) -> Result<
 
 fn carry_out(command: Command, context: &mut Context<'_>) -> Result<u8, Failure> {
     match command {
-        // The server brings its own runtime and handles its own signals.
+        // The server and the agent create their own runtimes and handle signals themselves.
         Command::Server(args) => server::run(&args),
         Command::Agent(args) => agent::run(*args),
         Command::AgentInject(args) => agent_inject::run(*args),
@@ -247,8 +250,8 @@ fn carry_out(command: Command, context: &mut Context<'_>) -> Result<u8, Failure>
     }
 }
 
-/// Runs a command until it ends or Ctrl-C is pressed. Ctrl-C drops it, which gives the
-/// terminal its echo back where a secret was asked for.
+/// Runs a command until it completes or Ctrl-C is pressed. Ctrl-C drops the future, which restores
+/// terminal echo if a prompt was open.
 fn interruptible<F>(command: F) -> Result<u8, Failure>
 where
     F: Future<Output = Result<u8, Failure>>,
@@ -256,20 +259,20 @@ where
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::local(format!("Error starting: {error}")))?;
+        .map_err(|error| Failure::local(format!("Error starting the async runtime: {error}")))?;
     let outcome = runtime.block_on(async {
         tokio::select! {
             outcome = command => outcome,
             Ok(()) = tokio::signal::ctrl_c() => Err(Failure::quiet(code::INTERRUPTED)),
         }
     });
-    // A thread may still wait for a key press: it must not hold the process.
+    // A thread may still be blocked on terminal input. It must not delay the exit.
     runtime.shutdown_background();
     outcome
 }
 
-/// An id that no other call of this caller has. It needs to be unique, not secret: fresh
-/// hash states are seeded at random.
+/// Returns a random request ID. It must be unique but need not be secret, so the random seed of
+/// `RandomState` is sufficient.
 fn new_request_id() -> String {
     let random = || RandomState::new().build_hasher().finish();
     format!("cli-{:016x}{:016x}", random(), random())

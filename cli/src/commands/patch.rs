@@ -9,11 +9,12 @@ use crate::{data_input, failure::Failure};
 /// Flags of `tenure patch`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PatchArgs {
-    /// The path
+    /// Path to patch
     #[arg(value_name = "PATH")]
     path: String,
 
-    /// The fields: key=value, key=@file, key=-; all of them: - or @file. null takes one away
+    /// Fields to update: key=value, key=@file or key=-, or @file or - for a JSON object. A JSON
+    /// null removes a field
     #[arg(value_name = "KEY=VALUE", allow_hyphen_values = true, required = true)]
     data: Vec<String>,
 

@@ -12,7 +12,7 @@ use crate::{
 /// Flags of `tenure path-help`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PathHelpArgs {
-    /// A mount, such as secret/, or a path under one, such as secret/data/app
+    /// A mount, such as secret/, or a path in it, such as secret/data/app
     #[arg(value_name = "PATH")]
     path: String,
 

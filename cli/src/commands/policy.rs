@@ -1,4 +1,4 @@
-//! `tenure policy …`.
+//! `tenure policy`: manages ACL policies.
 
 use std::{
     fs,
@@ -14,31 +14,31 @@ use crate::{
     output::{names_report, policy_report},
 };
 
-/// Most bytes of a policy: what the server takes, in base64 too.
+/// The maximum size of a policy file. Covers the server's limit, even for a base64-encoded policy.
 const POLICY_BYTES_MAX: u64 = 512 << 10;
 
-/// The commands on policies.
+/// Subcommands of `tenure policy`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum PolicyCommand {
-    /// Write a policy, new or anew. It acts on living tokens at once
+    /// Create or replace a policy. The change applies to existing tokens immediately
     Write(WriteArgs),
-    /// Show a policy
+    /// Print a policy
     Read(NameArgs),
-    /// List the names of all policies
+    /// List all policies
     List(ListArgs),
-    /// Delete a policy. Tokens that have it lose what it granted, at once
+    /// Delete a policy. Existing tokens lose its permissions immediately
     Delete(NameArgs),
-    /// Bring a policy in a file into the usual form. Needs no server
+    /// Format a policy file. Does not contact a server
     Fmt(FmtArgs),
 }
 
 /// Flags of `tenure policy write`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct WriteArgs {
-    /// Its name
+    /// Policy name
     name: String,
 
-    /// The file of its text, HCL or JSON; - for standard input
+    /// Policy file (HCL or JSON), or - for standard input
     #[arg(value_name = "FILE|-")]
     file: String,
 
@@ -46,10 +46,10 @@ pub(crate) struct WriteArgs {
     common: CommonArgs,
 }
 
-/// Flags of the commands on one policy.
+/// Flags of `tenure policy read` and `tenure policy delete`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct NameArgs {
-    /// Its name
+    /// Policy name
     name: String,
 
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub(crate) struct ListArgs {
 /// Flags of `tenure policy fmt`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct FmtArgs {
-    /// The file, which is written anew; - for standard input to standard output
+    /// File to format in place, or - to format standard input to standard output
     #[arg(value_name = "FILE|-")]
     file: String,
 }
@@ -132,7 +132,7 @@ fn fmt(args: &FmtArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     if args.file == "-" {
         context.console.print(&formatted)?;
     } else {
-        // Beside it and then in its place: a full disk must not cost the policy.
+        // Write a temporary file and rename it, so that a full disk cannot truncate the policy.
         let aside = format!("{}.new", args.file);
         let written = fs::write(&aside, formatted).and_then(|()| fs::rename(&aside, &args.file));
         written.map_err(|error| Failure::local(format!("Error writing {}: {error}", args.file)))?;
@@ -157,7 +157,7 @@ fn text_of(file: &str) -> Result<String, Failure> {
     let bytes = read.map_err(|error| Failure::local(format!("Error reading {file}: {error}")))?;
     if bytes as u64 > POLICY_BYTES_MAX {
         return Err(Failure::local(format!(
-            "Error reading {file}: a policy has at most {POLICY_BYTES_MAX} bytes"
+            "Error reading {file}: a policy must be at most {POLICY_BYTES_MAX} bytes"
         )));
     }
     Ok(text)

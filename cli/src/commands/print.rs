@@ -1,4 +1,4 @@
-//! `tenure print …`: what the command line works with.
+//! `tenure print`: prints the CLI's current settings.
 
 use clap::Subcommand;
 
@@ -8,10 +8,10 @@ use crate::{
     token_file,
 };
 
-/// What can be shown.
+/// Subcommands of `tenure print`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum PrintCommand {
-    /// Show the token that commands call with: of the environment, or the one that is stored
+    /// Print the current token, from the environment or the token file
     Token,
 }
 

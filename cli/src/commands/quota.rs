@@ -1,4 +1,4 @@
-//! `tenure quota …`.
+//! `tenure quota`: manages rate limits and lease count quotas.
 
 use std::time::Duration;
 
@@ -12,64 +12,64 @@ use crate::{
     output::{lease_quotas_report, quota_config_report, rate_limits_report},
 };
 
-/// The commands on quotas.
+/// Subcommands of `tenure quota`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum QuotaCommand {
-    /// Set, show, list and remove rate limits: how often a client may call a node
+    /// Manage rate limits, which cap each client's requests to a node
     #[command(subcommand, arg_required_else_help = true)]
     RateLimit(RateLimitCommand),
-    /// Set, show, list and remove lease-count quotas: how many leases and tokens there may be
+    /// Manage lease count quotas, which cap the number of leases and tokens
     #[command(subcommand, arg_required_else_help = true)]
     LeaseCount(LeaseCountCommand),
-    /// Show what holds for all rate limits, or with flags set it
+    /// Print or update the settings shared by all rate limits
     Config(ConfigArgs),
 }
 
-/// The commands on rate limits.
+/// Subcommands of `tenure quota rate-limit`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum RateLimitCommand {
-    /// Set a rate limit, new or anew
+    /// Create or replace a rate limit
     Write(RateLimitArgs),
-    /// Show a rate limit
+    /// Print a rate limit
     Read(NameArgs),
-    /// List the rate limits
+    /// List rate limits
     List(ListArgs),
-    /// Remove a rate limit
+    /// Delete a rate limit
     Delete(NameArgs),
 }
 
-/// The commands on lease-count quotas.
+/// Subcommands of `tenure quota lease-count`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum LeaseCountCommand {
-    /// Set a quota, new or anew
+    /// Create or replace a lease count quota
     Write(LeaseCountArgs),
-    /// Show a quota, and how many leases and tokens there are
+    /// Print a lease count quota and its current count
     Read(NameArgs),
-    /// List the quotas
+    /// List lease count quotas
     List(ListArgs),
-    /// Remove a quota
+    /// Delete a lease count quota
     Delete(NameArgs),
 }
 
 /// Flags of `tenure quota rate-limit write`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RateLimitArgs {
-    /// Its name
+    /// Rate limit name
     name: String,
 
-    /// The path that it covers, with all below it. Not given: everything
+    /// Path prefix to limit. Default: all paths
     #[arg(long, default_value = "", hide_default_value = true)]
     path: String,
 
-    /// Most requests of one client in an interval
+    /// Maximum requests per client per interval
     #[arg(long)]
     rate: u64,
 
-    /// Length of an interval. Not given: 1s
+    /// Length of the interval. Default: 1s
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     interval: Option<Duration>,
 
-    /// How long a client is refused that exceeds it. Not given: until its interval ends
+    /// How long to block a client that exceeds the limit. Default: the rest of the interval
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     block_interval: Option<Duration>,
 
@@ -80,14 +80,14 @@ pub(crate) struct RateLimitArgs {
 /// Flags of `tenure quota lease-count write`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LeaseCountArgs {
-    /// Its name
+    /// Quota name
     name: String,
 
-    /// The path that it covers, with all below it. Not given: everything
+    /// Path prefix to limit. Default: all paths
     #[arg(long, default_value = "", hide_default_value = true)]
     path: String,
 
-    /// Most leases and tokens at once
+    /// Maximum number of leases and tokens
     #[arg(long)]
     max_leases: u64,
 
@@ -95,17 +95,17 @@ pub(crate) struct LeaseCountArgs {
     common: CommonArgs,
 }
 
-/// Flags of the commands on one quota.
+/// Flags of the `read` and `delete` commands.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct NameArgs {
-    /// Its name
+    /// Quota name
     name: String,
 
     #[command(flatten)]
     common: CommonArgs,
 }
 
-/// Flags of the lists.
+/// Flags of the `list` commands.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListArgs {
     #[command(flatten)]
@@ -115,12 +115,12 @@ pub(crate) struct ListArgs {
 /// Flags of `tenure quota config`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ConfigArgs {
-    /// A path that is never limited; may be given more than once, and replaces what was set.
-    /// Given as nothing: none
+    /// Path to exempt from rate limits; may be repeated. Replaces the current list. An empty value
+    /// clears it
     #[arg(long, value_name = "PATH")]
     exempt_path: Option<Vec<String>>,
 
-    /// Whether answers tell the limit and what is left of it
+    /// Whether responses include headers with the limit and the remaining requests
     #[arg(long, value_name = "true|false")]
     headers: Option<bool>,
 
@@ -201,8 +201,8 @@ async fn lease_count(command: LeaseCountCommand, context: &mut Context<'_>) -> R
             let mut told = format!("Success! Set the lease-count quota: {}\n", args.name);
             if counting {
                 told.push_str(
-                    "What is there already is being counted: until that is done, the quota refuses by \
-                     what it has counted so far.\n",
+                    "Existing leases and tokens are still being counted. Until that \
+                     finishes, the quota is enforced against the partial count.\n",
                 );
             }
             context.console.print(&told)?;
@@ -260,7 +260,7 @@ async fn config(args: ConfigArgs, context: &mut Context<'_>) -> Result<u8, Failu
     written.map_err(failed("writing the configuration"))?;
     context
         .console
-        .print("Success! Set what holds for all rate limits.\n")?;
+        .print("Success! Updated the rate limit configuration.\n")?;
     Ok(code::OK)
 }
 

@@ -12,11 +12,11 @@ use crate::{
 /// Flags of `tenure read`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ReadArgs {
-    /// The path, such as secret/data/app
+    /// Path to read, such as secret/data/app
     #[arg(value_name = "PATH")]
     path: String,
 
-    /// Parameters, where the engine takes some: key=value
+    /// Request parameters, if the endpoint takes any
     #[arg(value_name = "KEY=VALUE")]
     parameters: Vec<String>,
 
@@ -41,7 +41,8 @@ pub(crate) async fn run(args: ReadArgs, context: &mut Context<'_>) -> Result<u8,
         .output
         .show(&report, context.env, context.console)?;
     Ok(match deleted {
-        // As Vault's 404: something is shown, and the exit code tells.
+        // Like Vault's 404 for a deleted version, the response has metadata. The exit code reports
+        // the deletion.
         true => code::REFUSED,
         false => code::OK,
     })

@@ -1,4 +1,4 @@
-//! `tenure server`: hands over to the server crate. It must hold no logic of its own.
+//! `tenure server`. All logic is in the server crate.
 
 use std::{io::Write, path::PathBuf};
 
@@ -11,46 +11,46 @@ use crate::{
     token_file,
 };
 
-/// What of the configuration may come from the environment, as in Vault.
+/// Help text for the environment variables that override the configuration, as in Vault.
 const ENVIRONMENT: &str = "\
-Environment of the server. It wins over the configuration file, for what is a node's own where
-all nodes share one file (the TENURE_ form wins over the VAULT_ one; one that is set to nothing
-counts as not set):
-  TENURE_RAFT_NODE_ID, VAULT_RAFT_NODE_ID  Stable name of the node: node_id of storage \"raft\"
-  TENURE_RAFT_PATH, VAULT_RAFT_PATH        Its data folder: path of storage \"raft\"
-  TENURE_API_ADDR, VAULT_API_ADDR          Where clients reach it: api_addr
-  TENURE_CLUSTER_ADDR, VAULT_CLUSTER_ADDR  Where other nodes reach it: cluster_addr
-  TENURE_LOG_LEVEL, VAULT_LOG_LEVEL        log_level
-  TENURE_LOG_FORMAT, VAULT_LOG_FORMAT      log_format";
+These environment variables override the configuration, so that all nodes can share one file. The
+TENURE_ form takes precedence, and an empty variable counts as unset.
+
+  TENURE_RAFT_NODE_ID, VAULT_RAFT_NODE_ID  Node name (node_id in storage \"raft\")
+  TENURE_RAFT_PATH, VAULT_RAFT_PATH        Data directory (path in storage \"raft\")
+  TENURE_API_ADDR, VAULT_API_ADDR          Address for clients (api_addr)
+  TENURE_CLUSTER_ADDR, VAULT_CLUSTER_ADDR  Address for other nodes (cluster_addr)
+  TENURE_LOG_LEVEL, VAULT_LOG_LEVEL        Log level (log_level)
+  TENURE_LOG_FORMAT, VAULT_LOG_FORMAT      Log format (log_format)";
 
 /// Flags of `tenure server`.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = ENVIRONMENT)]
 pub(crate) struct ServerArgs {
-    /// Configuration file (HCL) or a folder of such files; may be given several times. Of a development
-    /// server it says lifetimes, logs and audits alone
+    /// Configuration file (HCL) or directory; may be repeated. With -dev, only the TTL, log and
+    /// audit settings apply
     #[arg(long, value_name = "PATH")]
     pub(crate) config: Vec<PathBuf>,
 
-    /// Run a development server: in a folder of its own that goes when it ends, unsealed,
-    /// plain text on the loopback interface. Never for real secrets
+    /// Start a dev server: unsealed, on loopback without TLS, with data that is deleted on exit.
+    /// Never use it for real secrets
     #[arg(long)]
     pub(crate) dev: bool,
 
-    /// Root token of the development server. Default: a random one
+    /// Root token of the dev server. Default: random
     #[arg(long, value_name = "TOKEN", requires = "dev")]
     pub(crate) dev_root_token_id: Option<String>,
 
-    /// Address that the development server listens on. Default: 127.0.0.1:8200
+    /// Listen address of the dev server. Default: 127.0.0.1:8200
     #[arg(long, value_name = "HOST:PORT", requires = "dev")]
     pub(crate) dev_listen_address: Option<String>,
 
-    /// Don't write the development server's root token to ~/.tenure-token
+    /// Do not write the dev server's root token to ~/.tenure-token
     #[arg(long, requires = "dev")]
     pub(crate) dev_no_store_token: bool,
 }
 
-/// Runs a server until it is told to stop, and answers with the exit code.
+/// Runs the server until it stops, and returns the exit code.
 pub(crate) fn run(args: &ServerArgs) -> Result<u8, Failure> {
     let failed = |error: RunError| Failure::local(format!("Error: {error}"));
     match (args.dev, args.config.is_empty()) {
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<u8, Failure> {
         (false, false) => tenure_server::serve(&args.config).map_err(failed)?,
         (false, true) => {
             return Err(Failure::local(
-                "Error: give a configuration file with -config, or -dev",
+                "Error: specify a configuration file with -config, or use -dev",
             ));
         }
     }
@@ -69,14 +69,17 @@ fn dev(args: &ServerArgs) -> Result<Dev, Failure> {
     let mut options = DevOptions::default();
     if let Some(address) = &args.dev_listen_address {
         options.address = address.parse().map_err(|_| {
-            Failure::local("Error: -dev-listen-address: an IP address and a port, 127.0.0.1:8200")
+            Failure::local(
+                "Error: -dev-listen-address must be an IP address and a port, such as \
+                 127.0.0.1:8200",
+            )
         })?;
         options.cluster_port = 0;
     }
     if !options.address.ip().is_loopback() {
         return Err(Failure::local(
-            "Error: -dev-listen-address: a development server speaks plain text, and only on \
-             the loopback interface",
+            "Error: -dev-listen-address must be a loopback address, because a dev server \
+             does not use TLS",
         ));
     }
     let store_token = !args.dev_no_store_token;
@@ -88,14 +91,13 @@ fn dev(args: &ServerArgs) -> Result<Dev, Failure> {
     })
 }
 
-/// Tells a person how to use a development server. It is the one place that shows a root
-/// token and a key share, as `operator init` does.
+/// Prints the dev server's banner. Like `operator init`, it deliberately prints the root token and
+/// the unseal key.
 fn announce(ready: &DevReady<'_>, store_token: bool) {
     let mut text = format!(
-        "==> DEVELOPMENT SERVER. Plain text, one key share, its data is \
-         gone when it ends.\n    Never use it for real secrets.\n\n\
-         In another terminal:\n\n    export TENURE_ADDR='{}'\n\n\
-         Unseal key: {}\nRoot token: {}\n",
+        "==> DEVELOPMENT SERVER. It has no TLS and one unseal key, and its data is deleted \
+         on exit.\n    Never use it for real secrets.\n\nIn another terminal:\n\n    export \
+         TENURE_ADDR='{}'\n\nUnseal key: {}\nRoot token: {}\n",
         ready.address, ready.share, ready.root_token
     );
     if store_token {
@@ -108,7 +110,7 @@ fn announce(ready: &DevReady<'_>, store_token: bool) {
             }
         }
     }
-    // A closed terminal is no reason to stop serving.
+    // Keep serving even if standard output is closed.
     let _ = std::io::stdout().write_all(text.as_bytes());
     let _ = std::io::stdout().flush();
 }

@@ -1,4 +1,4 @@
-//! `tenure status`, and the seal status that `operator unseal` shows too.
+//! `tenure status`, and the seal status report that `operator unseal` also prints.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ pub(crate) struct StatusArgs {
 }
 
 pub(crate) async fn run(args: StatusArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
-    // Once: who asks for the status wants to know now.
+    // Do not retry: a status check should report the current state.
     let client = context
         .anonymous(&args.common)?
         .with_retry_window(Duration::ZERO);
-    // Whatever went wrong, the seal's state isn't known: 1, not 2, which means "sealed".
+    // Any error exits with 1, because 2 means "sealed" and the seal state is unknown.
     let status = client.seal_status().await.map_err(|error| {
         Failure::local(format!("Error checking seal status: {error}")).with_hint(&error)
     })?;
@@ -40,8 +40,8 @@ pub(crate) async fn run(args: StatusArgs, context: &mut Context<'_>) -> Result<u
     })
 }
 
-/// The keys of Vault's seal-status and leader, together, as `vault status -format=json`
-/// shows them.
+/// The fields of Vault's `sys/seal-status` and `sys/leader`, combined as in `vault status
+/// -format=json`.
 #[derive(Serialize)]
 pub(crate) struct StatusBody {
     r#type: String,
@@ -82,7 +82,7 @@ struct ProblemBody {
     since: Option<String>,
 }
 
-/// What `status` and `operator unseal` show.
+/// Builds the output of `status` and `operator unseal`.
 pub(crate) fn seal_report(status: &SealStatus) -> Result<Report<StatusBody>, Failure> {
     let ha = status.ha.clone().unwrap_or_default();
     let body = StatusBody {
@@ -158,8 +158,8 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
     rows.push(("HA Enabled", "true".to_owned()));
     if !status.sealed && status.initialized {
         let mode = match ha {
-            _ if ha.removed => "removed from the cluster: it serves nobody any more",
-            _ if ha.no_quorum => "standby without a quorum: it can't serve until there is one",
+            _ if ha.removed => "removed from the cluster (not serving requests)",
+            _ if ha.no_quorum => "standby without a quorum (cannot serve requests)",
             _ if ha.active => "active",
             _ => "standby",
         };
@@ -188,7 +188,7 @@ fn rows(status: &SealStatus, ha: &HaStatus) -> Vec<(String, String)> {
         }
     }
     if ha.expiration_held {
-        let held = "held after a restore: tenure operator expiration resume";
+        let held = "held after a restore (run: tenure operator expiration resume)";
         rows.push(("Expiration", held.to_owned()));
     }
     if !status.join_error.is_empty() {

@@ -1,23 +1,23 @@
-//! What a token role or an auth method says of the kind of its tokens.
+//! The token type setting of token roles and auth methods.
 
 use clap::ValueEnum;
 use tenure_client::proto::RoleTokenType;
 
-/// The kind.
+/// The type of token that a role or auth method issues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum TokenKind {
-    /// Service tokens, whatever is asked for.
+    /// Always issue service tokens
     Service,
-    /// Batch tokens, whatever is asked for.
+    /// Always issue batch tokens
     Batch,
-    /// Service tokens unless batch tokens are asked for.
+    /// Issue service tokens unless the request specifies batch
     DefaultService,
-    /// Batch tokens unless service tokens are asked for.
+    /// Issue batch tokens unless the request specifies service
     DefaultBatch,
 }
 
 impl TokenKind {
-    /// As the contract has it; `None`: nothing is said.
+    /// Converts to the protobuf enum value. `None` becomes unspecified.
     pub(super) fn wire(kind: Option<Self>) -> i32 {
         let kind = match kind {
             None => RoleTokenType::Unspecified,

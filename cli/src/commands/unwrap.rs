@@ -8,7 +8,7 @@ use crate::{failure::Failure, secret_input::Source, token_file};
 /// Flags of `tenure unwrap`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct UnwrapArgs {
-    /// The wrapping token. Not given: the token that commands call with
+    /// Wrapping token. Default: the current token
     #[arg(value_name = "TOKEN|-|@FILE")]
     token: Option<String>,
 
@@ -24,7 +24,7 @@ pub(crate) async fn run(args: UnwrapArgs, context: &mut Context<'_>) -> Result<u
         }
         None => token_file::find(context.env, context.console)?,
     };
-    let token = token.ok_or_else(|| Failure::local("Error: give the wrapping token"))?;
+    let token = token.ok_or_else(|| Failure::local("Error: specify the wrapping token"))?;
     let client = context.anonymous(&args.common)?;
     let opened = client.open_wrapped(token).await;
     let opened = opened.map_err(|error| Failure::call("unwrapping", &error))?;

@@ -13,15 +13,15 @@ use crate::{
 /// Flags of `tenure write`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct WriteArgs {
-    /// The path
+    /// Path to write
     #[arg(value_name = "PATH")]
     path: String,
 
-    /// The fields: key=value, key=@file, key=-; all of them: - or @file
+    /// Fields to write: key=value, key=@file or key=-, or @file or - for a JSON object
     #[arg(value_name = "KEY=VALUE", allow_hyphen_values = true)]
     data: Vec<String>,
 
-    /// Write without any field
+    /// Allow a write without any fields
     #[arg(short, long)]
     force: bool,
 
@@ -32,13 +32,13 @@ pub(crate) struct WriteArgs {
 pub(crate) async fn run(args: WriteArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     if args.data.is_empty() && !args.force {
         return Err(Failure::local(
-            "Error: give at least one field, or -force to write without any",
+            "Error: specify at least one field, or use -force to write without data",
         ));
     }
     let data = data_input::object(&data_input::fields(&args.data).await?)?;
     let client = context.client(&args.common)?;
     let path = args.path.trim_start_matches('/');
-    // What isn't mounted has services of its own, which alone take such an id.
+    // Built-in paths accept request IDs only through their own gRPC services.
     let is_served = ["sys/", "auth/token/"]
         .iter()
         .any(|first| path.starts_with(first));
@@ -125,7 +125,8 @@ pub(super) fn show(
         let report = data_report(&answer.data, life, answer.warnings, request_id)?;
         output.show(&report, env, console)?;
     }
-    // A status below 400 is the caller's own choice (partial_failure_response_code).
+    // A status below 400 means that the caller accepts partial failure
+    // (`partial_failure_response_code`).
     if answer.partial_status >= 400 {
         console.error("Error: some items of the batch failed; see \"error\" in batch_results");
         return Ok(code::REFUSED);

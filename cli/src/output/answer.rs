@@ -1,4 +1,4 @@
-//! A JSON value as a server gave it: its numbers keep their digits, and its fields their order.
+//! A JSON value that preserves the exact digits of numbers and the order of fields.
 
 use std::fmt;
 
@@ -8,23 +8,23 @@ use serde::{
 };
 use serde_json::{Error, Value, value::RawValue};
 
-/// The value.
+/// A JSON value from a server response.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
     Null,
     Bool(bool),
-    /// As it was written.
+    /// The number's original text.
     Number(Box<RawValue>),
     Text(String),
     List(Vec<Answer>),
     Object(Fields),
 }
 
-/// The fields of an object.
+/// The fields of an object, in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fields(pub(crate) Vec<(String, Answer)>);
 
-/// The fields of an object, not looked into.
+/// The fields of an object, with unparsed values.
 struct Texts(Vec<(String, Box<RawValue>)>);
 
 impl<'de> Deserialize<'de> for Texts {
@@ -50,7 +50,7 @@ impl<'de> Deserialize<'de> for Texts {
 }
 
 impl Answer {
-    /// Reads the text of a value.
+    /// Parses JSON text.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         Self::read(serde_json::from_str(text)?)
     }
@@ -83,7 +83,7 @@ impl Answer {
         }
     }
 
-    /// As Vault's tables and `-field` have it.
+    /// Formats the value as Vault does in tables and for `-field`.
     pub(crate) fn plain(&self) -> String {
         match self {
             Self::Null => "<nil>".to_owned(),
@@ -104,15 +104,15 @@ impl Answer {
         }
     }
 
-    /// What a YAML writer is given. It knows no numbers but its own: one that would lose a digit is
-    /// shown as text.
+    /// Returns a wrapper for YAML serialization. The YAML writer has no raw numbers, so a number
+    /// that would lose digits is written as a string.
     pub(super) fn for_yaml(&self) -> impl Serialize + '_ {
         Yaml(self)
     }
 }
 
 impl Fields {
-    /// Reads the text of an object.
+    /// Parses a JSON object.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let Texts(fields) = serde_json::from_str(text)?;
         let fields = fields.into_iter();
@@ -120,9 +120,9 @@ impl Fields {
         fields.collect::<Result<_, _>>().map(Self)
     }
 
-    /// Puts the fields in the order of their names, each once, in the objects within, too.
+    /// Sorts the fields by name and removes duplicates, recursively.
     pub(crate) fn sort(&mut self) {
-        // Of equal names the last one counts.
+        // If a name is repeated, the last value wins.
         self.0.reverse();
         self.0.sort_by(|(one, _), (other, _)| one.cmp(other));
         self.0.dedup_by(|(one, _), (other, _)| one == other);
@@ -131,7 +131,7 @@ impl Fields {
         }
     }
 
-    /// The value of a field; of equal names the last one counts.
+    /// Returns the value of a field. If the name is repeated, the last value wins.
     pub(crate) fn get(&self, name: &str) -> Option<&Answer> {
         let found = self.0.iter().rev().find(|(key, _)| key == name);
         found.map(|(_, value)| value)
@@ -139,15 +139,15 @@ impl Fields {
 }
 
 impl From<&Value> for Answer {
-    /// Of a value that this program made.
+    /// Converts a value that the CLI built.
     fn from(value: &Value) -> Self {
-        // What was made from a value can be read again.
+        // A serialized `Value` always parses.
         Self::parse(&value.to_string()).unwrap_or(Self::Null)
     }
 }
 
 impl Serialize for Answer {
-    /// For JSON alone: see [`Answer::for_yaml`].
+    /// Serializes to JSON only. For YAML, use [`ExactJson::for_yaml`].
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Null => to.serialize_unit(),

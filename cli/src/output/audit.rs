@@ -1,11 +1,11 @@
-//! Audit devices as the commands show them.
+//! Output for audit devices.
 
 use serde_json::{Map, Value, json};
 use tenure_client::proto::AuditDevice;
 
 use super::{Report, columns, or_none};
 
-/// What `audit list` shows.
+/// Builds the output of `audit list`.
 pub(crate) fn audit_report(devices: &[AuditDevice], detailed: bool) -> Report<Map<String, Value>> {
     let document = devices.iter().map(|device| {
         let path = format!("{}/", device.path);

@@ -1,4 +1,4 @@
-//! A token as `token create`, `token renew` and `login` show it.
+//! Output for a new or renewed token (`token create`, `token renew` and `login`).
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use tenure_client::proto;
 use super::{Envelope, Report, key_values, token::type_name};
 use crate::duration;
 
-/// The `auth` of Vault's answers.
+/// The `auth` object of a Vault response.
 #[derive(Clone, Serialize)]
 pub(crate) struct AuthBody {
     client_token: String,
@@ -27,7 +27,7 @@ pub(crate) struct AuthBody {
     num_uses: i64,
 }
 
-/// What `token create` and `token renew` show.
+/// Builds the output of `token create`, `token renew` and `login`.
 pub(crate) fn auth_report(
     auth: proto::Auth,
     request_id: Option<String>,
@@ -68,7 +68,7 @@ fn rows(
     let duration = lease.map_or_else(|| "∞".to_owned(), duration::show);
     let identity_policies = body.identity_policies.as_deref().unwrap_or_default();
     let rows = [
-        // Empty for a token that is renewed by its accessor, and that of a batch token always.
+        // The token is empty after a renewal by accessor. A batch token has no accessor.
         ("token", body.client_token.clone()),
         ("token_accessor", body.accessor.clone()),
         ("token_duration", duration),
@@ -86,7 +86,7 @@ fn rows(
         .collect()
 }
 
-/// The names that Vault's `-field` knows for a token.
+/// Returns the fields that Vault's `-field` accepts for a token.
 fn fields(body: &AuthBody) -> serde_json::Map<String, Value> {
     let mut fields = serde_json::Map::new();
     for (name, value) in [

@@ -1,9 +1,10 @@
-//! The envelope of Vault's answers: the same keys, so that scripts go on working.
+//! Vault's response envelope. JSON and YAML output use the same keys, so that existing scripts
+//! work.
 
 use serde::Serialize;
 use serde_json::Value;
 
-/// What Vault puts every answer in.
+/// The top-level object of a Vault response.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Envelope<D, A> {
     request_id: String,
@@ -17,7 +18,7 @@ pub(crate) struct Envelope<D, A> {
 }
 
 impl<D, A> Envelope<D, A> {
-    /// The same with the id under which the server logged the request.
+    /// Sets the ID under which the server logged the request.
     pub(crate) fn with_request_id(mut self, id: Option<String>) -> Self {
         self.request_id = id.unwrap_or_default();
         self
@@ -38,20 +39,20 @@ impl<D, A> Envelope<D, A> {
 }
 
 impl<D> Envelope<D, ()> {
-    /// The same with what is said about its life, and with warnings.
+    /// Sets the lease duration and the warnings.
     pub(crate) fn with_life(mut self, lease_duration: i64, warnings: &[String]) -> Self {
         self.lease_duration = lease_duration;
         self.warnings = (!warnings.is_empty()).then(|| warnings.to_vec());
         self
     }
 
-    /// The same with the lease that it is on.
+    /// Sets the lease ID, duration and renewability.
     pub(crate) fn on_lease(mut self, id: String, seconds: i64, renewable: bool) -> Self {
         (self.lease_id, self.lease_duration, self.renewable) = (id, seconds, renewable);
         self
     }
 
-    /// An answer that shows something.
+    /// Returns a response that has data.
     pub(crate) fn data(data: D) -> Self {
         Self {
             data: Some(data),
@@ -61,7 +62,7 @@ impl<D> Envelope<D, ()> {
 }
 
 impl<A> Envelope<(), A> {
-    /// An answer that hands a token out.
+    /// Returns a response that issues a token.
     pub(crate) fn auth(auth: A, warnings: &[String]) -> Self {
         Self {
             auth: Some(auth),
@@ -72,7 +73,7 @@ impl<A> Envelope<(), A> {
 }
 
 impl Envelope<(), ()> {
-    /// In the place of an answer that is wrapped: where it waits.
+    /// Returns a wrapped response, which has only the wrapping token's details.
     pub(crate) fn wrapped(info: Value, warnings: &[String]) -> Self {
         Self {
             wrap_info: Some(info),
@@ -85,7 +86,7 @@ impl Envelope<(), ()> {
         Self::empty().with_life(0, warnings)
     }
 
-    /// An answer that hands a lease out.
+    /// Returns a response that issues a lease.
     pub(crate) fn lease(
         lease_id: String,
         lease_duration: i64,

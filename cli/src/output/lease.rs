@@ -1,4 +1,4 @@
-//! Leases as the commands show them.
+//! Output for leases.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::Serialize;
@@ -8,7 +8,7 @@ use tenure_client::proto;
 use super::{Envelope, Report, columns, key_values, plain, time};
 use crate::duration;
 
-/// What `lease grant` and `lease renew` show.
+/// Builds the output of `lease grant` and `lease renew`.
 pub(crate) fn granted_report(
     lease_id: String,
     lease_duration: Option<tenure_client::proto::Duration>,
@@ -36,7 +36,7 @@ pub(crate) fn granted_report(
     }
 }
 
-/// What `lease lookup` shows.
+/// Builds the output of `lease lookup`.
 pub(crate) fn lease_report(
     lease: &proto::LeaseInfo,
     request_id: Option<String>,
@@ -90,7 +90,7 @@ pub(crate) struct LeaseRow {
     owner_display_name: String,
 }
 
-/// What `lease list` shows.
+/// Builds the output of `lease list`.
 pub(crate) fn leases_report(leases: &[proto::LeaseSummary]) -> Report<Vec<LeaseRow>> {
     let moment = |at: &Option<tenure_client::proto::Timestamp>| at.as_ref().map(time);
     let document: Vec<_> = leases
@@ -128,7 +128,7 @@ pub(crate) fn leases_report(leases: &[proto::LeaseSummary]) -> Report<Vec<LeaseR
     }
 }
 
-/// What `lease count` shows.
+/// Builds the output of `lease count`.
 pub(crate) fn lease_count_report(
     count: u64,
     groups: &[proto::LeaseGroup],
@@ -161,7 +161,7 @@ pub(crate) fn lease_count_report(
     }
 }
 
-/// A life for people.
+/// Formats a TTL for a table. A missing TTL is infinite.
 fn life(duration: &Option<tenure_client::proto::Duration>) -> String {
     let shown = |duration: &tenure_client::proto::Duration| duration::show(duration.seconds);
     duration.as_ref().map_or_else(|| "∞".to_owned(), shown)

@@ -1,4 +1,4 @@
-//! What a command shows that goes on: line by line, as it happens.
+//! Output for streaming commands, which print one line per event.
 
 use clap::Args;
 use serde_json::{Map, Value};
@@ -6,18 +6,18 @@ use serde_json::{Map, Value};
 use super::{Format, OutputArgs, failed, yaml};
 use crate::{console::Console, env::Env, failure::Failure};
 
-/// Flags of a command that shows one thing after the other.
+/// Output flags of a streaming command.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Output")]
 pub(crate) struct LineArgs {
-    /// How to show what happens: table (a line of words), json (an object a line) or yaml (a
-    /// document each). Default: table. Also TENURE_FORMAT, VAULT_FORMAT
+    /// Output format: table (one line per event), json (one object per line) or yaml (one document
+    /// per event). Default: table. Environment: TENURE_FORMAT or VAULT_FORMAT
     #[arg(long, value_enum, value_name = "FORMAT", ignore_case = true)]
     format: Option<Format>,
 }
 
 impl LineArgs {
-    /// The format that holds.
+    /// Returns the format from the flag, the environment or the default.
     pub(crate) fn format(&self, env: &Env) -> Result<Format, Failure> {
         let output = OutputArgs {
             format: self.format,
@@ -27,7 +27,7 @@ impl LineArgs {
     }
 }
 
-/// Shows one thing: as words, or as its fields.
+/// Prints one event: `line` in table format, or `fields` in JSON and YAML.
 pub(crate) fn show_line(
     format: Format,
     words: &str,

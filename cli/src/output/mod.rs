@@ -1,4 +1,4 @@
-//! What a command shows: a table, JSON, YAML, or one field alone.
+//! Prints command results as a table, JSON, YAML or a single field.
 
 mod answer;
 mod audit;
@@ -36,33 +36,32 @@ pub(crate) use self::{
 };
 use crate::{console::Console, env::Env, failure::Failure};
 
-/// How to show it.
+/// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people.
+    /// Human-readable text
     Table,
-    /// The fields that Vault's API gives, as JSON.
+    /// JSON with the same fields as Vault's API
     Json,
-    /// The same as YAML.
+    /// YAML with the same fields as JSON
     Yaml,
 }
 
-/// Flags of every command that shows something.
+/// Output flags, shared by every command that prints a response.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Output")]
 pub(crate) struct OutputArgs {
-    /// How to show the answer. Default: table. Also TENURE_FORMAT, VAULT_FORMAT
+    /// Output format. Default: table. Environment: TENURE_FORMAT or VAULT_FORMAT
     #[arg(long, value_enum, value_name = "FORMAT", ignore_case = true)]
     pub(crate) format: Option<Format>,
 
-    /// Show the value of this field alone, without a line end unless standard output is a
-    /// terminal
+    /// Print only the value of this field. A newline is added only on a terminal
     #[arg(long, value_name = "NAME")]
     pub(crate) field: Option<String>,
 }
 
 impl OutputArgs {
-    /// The format that holds.
+    /// Returns the format from the flag, the environment or the default.
     pub(crate) fn format(&self, env: &Env) -> Result<Format, Failure> {
         if let Some(format) = self.format {
             return Ok(format);
@@ -72,12 +71,13 @@ impl OutputArgs {
         };
         Format::from_str(&name, true).map_err(|_| {
             Failure::local(format!(
-                "Error: the format {name:?} of the environment isn't table, json or yaml"
+                "Error: invalid format {name:?} in TENURE_FORMAT or VAULT_FORMAT: must be \
+                 table, json or yaml"
             ))
         })
     }
 
-    /// Shows a report.
+    /// Prints a report in the selected format.
     pub(crate) fn show<D: Serialize, F: Named>(
         &self,
         report: &Report<D, F>,
@@ -85,7 +85,7 @@ impl OutputArgs {
         console: &mut Console,
     ) -> Result<(), Failure> {
         let format = self.format(env)?;
-        // JSON and YAML hold the warnings themselves.
+        // JSON and YAML documents include the warnings.
         if format == Format::Table || self.field.is_some() {
             print_warnings(&report.warnings, console);
         }
@@ -120,7 +120,7 @@ impl OutputArgs {
     ) -> Result<Zeroizing<String>, Failure> {
         if let Some(name) = &self.field {
             let value = report.fields.find(name).ok_or_else(|| {
-                Failure::local(format!("Error: there is no field {name:?} in the answer"))
+                Failure::local(format!("Error: no field {name:?} in the response"))
             })?;
             let mut text = Zeroizing::new(match format {
                 Format::Table => value.plain(),
@@ -145,21 +145,21 @@ impl OutputArgs {
     }
 }
 
-/// What a command has to show.
+/// A command's result, prepared for every output format.
 pub(crate) struct Report<D, F = serde_json::Map<String, Value>> {
-    /// The table, ready.
+    /// The rendered table.
     pub(crate) table: String,
-    /// What JSON and YAML show.
+    /// The document for JSON and YAML output.
     pub(crate) document: D,
-    /// What `-field` finds.
+    /// The values that `-field` can select.
     pub(crate) fields: F,
-    /// What the server would have people know.
+    /// Warnings from the server.
     pub(crate) warnings: Vec<String>,
 }
 
-/// Fields that can be shown by their names.
+/// A set of fields that `-field` can select by name.
 pub(crate) trait Named {
-    /// The value of one.
+    /// Returns the value of the field.
     fn find(&self, name: &str) -> Option<Answer>;
 }
 
@@ -176,7 +176,7 @@ impl Named for Fields {
 }
 
 impl<D: Serialize> Report<D> {
-    /// A report whose fields are those of its document.
+    /// Creates a report whose fields are the top-level fields of its document.
     pub(crate) fn flat(table: String, document: D) -> Result<Self, Failure> {
         let fields = match serde_json::to_value(&document).map_err(failed)? {
             Value::Object(fields) => fields,
@@ -202,7 +202,7 @@ fn failed(error: serde_json::Error) -> Failure {
     Failure::local(format!("Error writing JSON: {error}"))
 }
 
-/// A value as Vault's tables and `-field` have it.
+/// Formats a value as Vault does in tables and for `-field`.
 pub(crate) fn plain(value: &Value) -> String {
     Answer::from(value).plain()
 }
@@ -221,7 +221,7 @@ pub(crate) fn print_warnings(warnings: &[String], console: &mut Console) {
     console.error(&text);
 }
 
-/// A timestamp as RFC 3339.
+/// Formats a timestamp as RFC 3339.
 pub(crate) fn time(timestamp: &tenure_client::proto::Timestamp) -> String {
     timestamp.to_string()
 }
@@ -282,7 +282,7 @@ mod tests {
         assert!(shown(Format::Json).ends_with("}\n"));
         let yaml = shown(Format::Yaml);
         assert!(yaml.contains("token: hvs.x\n"), "{yaml}");
-        // What would read as something else is quoted.
+        // Strings that YAML would misparse are quoted.
         assert!(
             yaml.contains("tricky: \"yes: no\"") || yaml.contains("tricky: 'yes: no'"),
             "{yaml}"

@@ -1,11 +1,11 @@
-//! Policies as the commands show them.
+//! Output for policies and capabilities.
 
 use serde_json::{Map, Value, json};
 use tenure_client::proto;
 
 use super::{Report, columns};
 
-/// What `policy read` shows: the text as it is.
+/// Builds the output of `policy read`, which is the unmodified policy text.
 pub(crate) fn policy_report(
     text: String,
     document: Value,
@@ -23,7 +23,7 @@ pub(crate) fn policy_report(
     }
 }
 
-/// What `policy list` shows: a name a line.
+/// Builds the output of `policy list`: one name per line.
 pub(crate) fn names_report(names: &[String]) -> Report<Vec<String>> {
     let table = names.iter().map(|name| format!("{name}\n")).collect();
     Report {
@@ -34,7 +34,7 @@ pub(crate) fn names_report(names: &[String]) -> Report<Vec<String>> {
     }
 }
 
-/// What `token capabilities` shows: for one path the list alone, as Vault does.
+/// Builds the output of `token capabilities`. For a single path it is only the list, as in Vault.
 pub(crate) fn capabilities_report(paths: &[proto::PathCapabilities]) -> Report<Value> {
     let text = |one: &proto::PathCapabilities| one.capabilities.join(", ");
     let (table, document) = match paths {
@@ -59,7 +59,7 @@ pub(crate) fn capabilities_report(paths: &[proto::PathCapabilities]) -> Report<V
     }
 }
 
-/// What `token capabilities -explain` shows: a row for each path, with the rule that decides.
+/// Builds the output of `token capabilities -explain`: each path with the rule that matches it.
 pub(crate) fn explained_report(paths: &[proto::PathCapabilities]) -> Report<Value> {
     let rows = paths.iter().map(|one| {
         let rule = one.rule.clone().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Quotas as the commands show them.
+//! Output for quotas.
 
 use serde_json::{Map, Value, json};
 use tenure_client::proto;
@@ -6,10 +6,10 @@ use tenure_client::proto;
 use super::{Report, columns, key_values};
 use crate::duration;
 
-/// A field: its name, what it is, and how it is shown.
+/// A field's name, JSON value and table text.
 type Field = (&'static str, Value, String);
 
-/// Rows as a table, or without a header the one row as a list of its fields.
+/// Builds a table of `rows`. Without a header, builds a key/value table of the single row.
 fn report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value> {
     let object = |row: &[Field]| -> Map<String, Value> {
         let fields = row
@@ -41,7 +41,7 @@ fn report(header: Option<&[&str]>, rows: Vec<Vec<Field>>) -> Report<Value> {
     }
 }
 
-/// What `quota rate-limit list` shows, or with `one` what `read` does.
+/// Builds the output of `quota rate-limit list`, or of `read` if `single` is set.
 pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], one: bool) -> Report<Value> {
     let seconds = |at: &Option<tenure_client::proto::Duration>| at.as_ref().map(|at| at.seconds);
     let rows = limits.iter().map(|limit| {
@@ -63,7 +63,7 @@ pub(crate) fn rate_limits_report(limits: &[proto::RateLimit], one: bool) -> Repo
     report((!one).then_some(&header), rows.collect())
 }
 
-/// What `quota lease-count list` shows, or with `one` what `read` does.
+/// Builds the output of `quota lease-count list`, or of `read` if `single` is set.
 pub(crate) fn lease_quotas_report(quotas: &[proto::LeaseCountQuota], one: bool) -> Report<Value> {
     let rows = quotas.iter().map(|quota| {
         vec![
@@ -86,7 +86,7 @@ pub(crate) fn lease_quotas_report(quotas: &[proto::LeaseCountQuota], one: bool) 
     report((!one).then_some(&header), rows.collect())
 }
 
-/// What `quota config` shows.
+/// Builds the output of `quota config`.
 pub(crate) fn quota_config_report(config: &proto::ReadQuotaConfigResponse) -> Report<Value> {
     let paths = &config.rate_limit_exempt_paths;
     let headers = config.enable_rate_limit_response_headers;

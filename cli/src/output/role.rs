@@ -1,4 +1,4 @@
-//! Token roles and lists of tokens as the commands show them.
+//! Output for token roles and token lists.
 
 use serde_json::{Map, Value, json};
 use tenure_client::proto::{self, RoleTokenType};
@@ -6,7 +6,7 @@ use tenure_client::proto::{self, RoleTokenType};
 use super::{Envelope, Report, columns, key_values, plain, time, token::type_name};
 use crate::duration;
 
-/// The word for what a role or an auth method says of the kind of its tokens.
+/// Returns the name of a role's or auth method's token type.
 pub(super) fn token_kind(kind: i32) -> &'static str {
     match RoleTokenType::try_from(kind) {
         Ok(RoleTokenType::Service) => "service",
@@ -16,7 +16,7 @@ pub(super) fn token_kind(kind: i32) -> &'static str {
     }
 }
 
-/// What `token role read` shows, under the names of Vault's answer.
+/// Builds the output of `token role read`, with Vault's field names.
 pub(crate) fn role_report(
     role: &proto::TokenRole,
     request_id: Option<String>,
@@ -67,7 +67,7 @@ pub(crate) fn role_report(
     }
 }
 
-/// What `token list` shows: who, made how, with which rights, for how long.
+/// Builds the output of `token list`.
 pub(crate) fn tokens_report(tokens: &[proto::TokenSummary]) -> Report<Vec<Value>> {
     let headers = [
         "Accessor",
@@ -111,7 +111,7 @@ pub(crate) fn tokens_report(tokens: &[proto::TokenSummary]) -> Report<Vec<Value>
     }
 }
 
-/// What `token tree` shows: each token further to the right than its parent.
+/// Builds the output of `token tree`, indenting each token by its depth.
 pub(crate) fn tree_report(tokens: &[(usize, proto::TokenSummary)]) -> Report<Vec<Value>> {
     let rows = tokens.iter().map(|(depth, token)| {
         let ttl = token.ttl.as_ref();

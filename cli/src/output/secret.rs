@@ -1,4 +1,4 @@
-//! Secrets, names and mounts as the commands show them.
+//! Output for secrets, key lists and mounts.
 
 use serde_json::{Map, Value, json};
 use tenure_client::proto;
@@ -10,15 +10,15 @@ use crate::{duration, failure::Failure};
 
 type Shown = Envelope<Fields, ()>;
 
-/// The JSON object of an answer, its fields in the order of their names.
+/// Parses the data of a response and sorts its fields by name.
 fn object(data: &[u8]) -> Result<Fields, Failure> {
     if data.is_empty() {
         return Ok(Fields::default());
     }
     let text = std::str::from_utf8(data).ok();
     let fields = text.and_then(|text| Fields::parse(text).ok());
-    let mut fields =
-        fields.ok_or_else(|| Failure::local("Error: the server's answer isn't a JSON object"))?;
+    let mut fields = fields
+        .ok_or_else(|| Failure::local("Error: the server's response is not a JSON object"))?;
     fields.sort();
     Ok(fields)
 }
@@ -30,7 +30,7 @@ fn rows(fields: &Fields) -> Vec<(String, String)> {
         .collect()
 }
 
-/// What `read` shows, and `write` where the engine answers.
+/// Builds the output of `read`, and of a `write` that returns data.
 pub(crate) fn data_report(
     data: &[u8],
     lease_duration: Option<tenure_client::proto::Duration>,
@@ -53,7 +53,7 @@ pub(crate) fn data_report(
     })
 }
 
-/// What `read` shows of what is on a lease.
+/// Builds the output for a leased secret.
 pub(crate) fn leased_report(
     read: proto::ReadResponse,
     request_id: Option<String>,
@@ -79,8 +79,8 @@ pub(crate) fn leased_report(
     Ok(report)
 }
 
-/// What `kv get` shows: the parts of a versioned secret under headings, `-field` of the secret
-/// itself.
+/// Builds the output of `kv get`. The table has metadata and data sections, and `-field` selects
+/// from the secret's own fields.
 pub(crate) fn kv_report(
     path: &str,
     data: &[u8],
@@ -101,7 +101,7 @@ pub(crate) fn kv_report(
     match (&fields, &metadata) {
         (Some(fields), _) => heading(&mut table, "Data", &key_values(&rows(fields))),
         (None, None) => heading(&mut table, "Data", &key_values(&rows(&data))),
-        // Deleted: nothing to show.
+        // A deleted version has no data.
         (None, Some(_)) => {}
     }
     let versioned = metadata.is_some();
@@ -125,7 +125,7 @@ fn heading(table: &mut String, title: &str, body: &str) {
     table.push_str(&format!("\n{bars} {title} {bars}\n{body}"));
 }
 
-/// What `list` shows.
+/// Builds the output of `list`.
 pub(crate) fn keys_report(keys: &[String]) -> Report<Vec<String>> {
     let rows: Vec<_> = keys.iter().map(|key| vec![key.clone()]).collect();
     Report {
@@ -136,7 +136,7 @@ pub(crate) fn keys_report(keys: &[String]) -> Report<Vec<String>> {
     }
 }
 
-/// What `secrets list` and `auth list` show.
+/// Builds the output of `secrets list` and `auth list`.
 pub(crate) fn mounts_report(
     mounts: &[proto::MountInfo],
     detailed: bool,
@@ -193,20 +193,20 @@ pub(crate) fn mounts_report(
     }
 }
 
-/// Seconds of the default and of the longest life; 0: the system's.
+/// Returns the mount's default and maximum TTL in seconds. 0 means the system setting.
 fn lifetimes(mount: &proto::MountInfo) -> [i64; 2] {
     let config = mount.config.unwrap_or_default();
     let lifetimes = [config.default_lease_ttl, config.max_lease_ttl];
     lifetimes.map(|ttl| ttl.map_or(0, |ttl| ttl.seconds))
 }
 
-/// What an auth method says of the kind of its tokens.
+/// Returns the token type of an auth method, or `None` if the mount has none.
 fn kind_of_tokens(mount: &proto::MountInfo) -> Option<&'static str> {
     let kind = mount.config.unwrap_or_default().token_type;
     (kind != i32::from(proto::RoleTokenType::Unspecified)).then(|| token_kind(kind))
 }
 
-/// The row of a mount, with the titles of its columns.
+/// Returns the table cells of a mount, with their column titles.
 fn cells(mount: &proto::MountInfo, detailed: bool) -> Vec<(&'static str, String)> {
     let ttl = |seconds| match seconds {
         0 => "system".to_owned(),

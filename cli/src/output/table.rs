@@ -1,9 +1,9 @@
-//! Columns, the way Vault prints them: a header, dashes under it, four spaces between.
+//! Renders tables as Vault does: a header, a row of dashes, and four spaces between columns.
 
 /// Spaces between two columns.
 const GAP: usize = 4;
 
-/// Rows under a header, each column as wide as its widest cell.
+/// Renders `rows` under `header`. Each column is as wide as its widest cell.
 pub(crate) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
     let dashes: Vec<String> = header
         .iter()
@@ -41,7 +41,7 @@ pub(crate) fn columns(header: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// A table of keys and values. An empty one says so, as with Vault.
+/// Renders a key/value table. Empty values are shown as `n/a`, as in Vault.
 pub(crate) fn key_values(rows: &[(String, String)]) -> String {
     let rows: Vec<Vec<String>> = rows
         .iter()
@@ -50,7 +50,7 @@ pub(crate) fn key_values(rows: &[(String, String)]) -> String {
     columns(&["Key", "Value"], &rows)
 }
 
-/// A cell, where Vault says that there is nothing in it.
+/// Returns `text`, or `n/a` if it is empty.
 pub(crate) fn or_none(text: &str) -> String {
     match text {
         "" => "n/a".to_owned(),
@@ -58,7 +58,8 @@ pub(crate) fn or_none(text: &str) -> String {
     }
 }
 
-/// Values come from servers: what would move the cursor or start a new row is escaped.
+/// Escapes control characters, so that a value from the server cannot move the cursor or start a
+/// new row.
 fn one_line(cell: &str) -> String {
     cell.chars()
         .flat_map(|letter| {

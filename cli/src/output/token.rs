@@ -1,4 +1,4 @@
-//! A token as `token lookup` shows it.
+//! Output for `token lookup`.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use tenure_client::proto::{self, TokenType};
 use super::{Envelope, Report, key_values, plain, time};
 use crate::duration;
 
-/// Fields that hold seconds: the table shows them as durations.
+/// Fields in seconds, which the table formats as durations.
 const DURATIONS: [&str; 4] = ["creation_ttl", "explicit_max_ttl", "period", "ttl"];
 
-/// The word for a type.
+/// Returns the name of a token type.
 pub(super) fn type_name(kind: i32) -> &'static str {
     match TokenType::try_from(kind) {
         Ok(TokenType::Service) => "service",
@@ -20,7 +20,7 @@ pub(super) fn type_name(kind: i32) -> &'static str {
     }
 }
 
-/// What `token lookup` shows.
+/// Builds the output of `token lookup`.
 pub(crate) fn token_report(
     token: &proto::TokenInfo,
     request_id: Option<String>,
@@ -47,8 +47,8 @@ fn cell(key: &str, value: &Value) -> String {
     }
 }
 
-/// The `data` of Vault's look-up: seconds as numbers, 0 where there is no limit, null
-/// where there is no time.
+/// Returns the `data` object of Vault's token lookup. Durations are in seconds, 0 means unlimited,
+/// and a missing time is null.
 fn data(token: &proto::TokenInfo) -> Map<String, Value> {
     let seconds = |duration: &Option<tenure_client::proto::Duration>| {
         duration.as_ref().map_or(0, |duration| duration.seconds)
@@ -56,7 +56,7 @@ fn data(token: &proto::TokenInfo) -> Map<String, Value> {
     let moment = |timestamp: &Option<tenure_client::proto::Timestamp>| timestamp.as_ref().map(time);
     let meta: Option<BTreeMap<_, _>> =
         (!token.meta.is_empty()).then(|| token.meta.iter().collect());
-    // Vault shows -1 within the last use, and 0 for "without limit".
+    // Vault reports -1 during the last use, and 0 for unlimited uses.
     let uses = match token.num_uses {
         None => 0,
         Some(0) => -1,
@@ -84,7 +84,7 @@ fn data(token: &proto::TokenInfo) -> Map<String, Value> {
     set("renewable", json!(token.renewable));
     set("ttl", json!(seconds(&token.ttl)));
     set("type", json!(type_name(token.r#type)));
-    // These are shown only where they are set.
+    // The remaining fields appear only if they are set.
     if let Some(renewed) = &token.last_renewal_time {
         set("last_renewal", json!(time(renewed)));
         set("last_renewal_time", json!(renewed.seconds));

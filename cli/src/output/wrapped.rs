@@ -1,4 +1,4 @@
-//! Where a wrapped answer waits, as every command shows it that is called with `-wrap-ttl`.
+//! Output for a wrapped response, which any command prints when run with `-wrap-ttl`.
 
 use serde_json::{Map, Value, json};
 use tenure_client::proto;
@@ -6,7 +6,7 @@ use tenure_client::proto;
 use super::{Envelope, Report, key_values, time};
 use crate::duration;
 
-/// What is shown instead of an answer that is wrapped.
+/// Builds the output that describes the wrapping token.
 pub(crate) fn wrapped_report(info: proto::WrapInfo) -> Report<Envelope<(), ()>> {
     let seconds = info.ttl.map_or(0, |ttl| ttl.seconds);
     let created = info.creation_time.as_ref().map_or_else(String::new, time);
@@ -27,7 +27,7 @@ pub(crate) fn wrapped_report(info: proto::WrapInfo) -> Report<Envelope<(), ()>> 
     let mut fields: Map<String, Value> = fields.collect();
     // For `login -token-only`.
     fields.insert("token".to_owned(), json!(info.token));
-    // Vault's tables have this colon.
+    // Vault's table has a colon after each key.
     let rows = rows.iter();
     let rows: Vec<_> = rows
         .map(|(name, value)| (format!("{name}:"), value.clone()))

@@ -13,7 +13,7 @@ use crate::{
 /// Flags of `tenure kv get`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct GetArgs {
-    /// Show this version. Not given: the latest
+    /// Version to read. Default: the latest
     #[arg(long, value_name = "NUMBER")]
     version: Option<u64>,
 
@@ -24,7 +24,7 @@ pub(crate) struct GetArgs {
 /// Flags of `tenure kv rollback`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RollbackArgs {
-    /// The version that is to come back
+    /// Version to restore
     #[arg(long, value_name = "NUMBER")]
     version: u64,
 
@@ -32,7 +32,8 @@ pub(crate) struct RollbackArgs {
     path: PathArgs,
 }
 
-/// A version as the server shows it: the secret stays text, so that no digit is lost.
+/// A secret version in a read response. The data stays raw JSON, so that numbers keep their
+/// precision.
 #[derive(Deserialize)]
 struct Shown {
     data: Box<RawValue>,
@@ -46,7 +47,7 @@ struct Metadata {
 
 fn parse(data: &[u8]) -> Result<Shown, Failure> {
     serde_json::from_slice(data)
-        .map_err(|_| Failure::local("Error: the server's answer isn't a version of a secret"))
+        .map_err(|_| Failure::local("Error: the server's response is not a valid secret version"))
 }
 
 pub(super) async fn run(args: GetArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
@@ -83,7 +84,7 @@ async fn read(location: &SecretLocation, version: u64) -> Result<(Vec<u8>, bool)
 pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let location = args.path.find(context).await?;
     location.versioned()?;
-    // What it needs to know itself isn't wrapped.
+    // These reads are intermediate steps, so they must not be wrapped.
     let known = SecretLocation {
         client: location.client.without_wrapping(),
         ..location.clone()
@@ -93,10 +94,10 @@ pub(super) async fn rollback(args: RollbackArgs, context: &mut Context<'_>) -> R
     let (old, deleted) = read(&known, args.version).await?;
     if deleted {
         return Err(Failure::nothing(
-            "Error: that version is deleted or destroyed: it can't come back",
+            "Error: cannot roll back to a deleted or destroyed version",
         ));
     }
-    // If somebody writes in between, it is refused.
+    // Check-and-set rejects the rollback if another client wrote in the meantime.
     let body = version_body(parse(&old)?.data.get(), Some(current));
     let answer = location.write("data", &body).await?;
     written(

@@ -1,4 +1,4 @@
-//! `tenure kv metadata …`.
+//! `tenure kv metadata`.
 
 use std::time::Duration;
 
@@ -12,40 +12,40 @@ use crate::{
     output::data_report,
 };
 
-/// The commands on metadata.
+/// Subcommands of `tenure kv metadata`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum MetadataCommand {
-    /// Show what is known of a secret
+    /// Print the metadata and versions of a secret
     Get(PathArgs),
-    /// Set what is given; custom metadata is replaced whole
+    /// Update the given settings. Custom metadata is replaced
     Put(SetArgs),
-    /// Set what is given; custom metadata is merged
+    /// Update the given settings. Custom metadata is merged
     Patch(SetArgs),
-    /// Delete a secret with all its versions, for good
+    /// Permanently delete a secret and all its versions
     Delete(PathArgs),
 }
 
 /// Flags of `tenure kv metadata put` and `patch`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct SetArgs {
-    /// How many versions are kept; 0: as the mount has it
+    /// Number of versions to keep; 0 uses the mount's setting
     #[arg(long, value_name = "COUNT")]
     max_versions: Option<u32>,
 
-    /// Whether each write must name the version that it follows
+    /// Require check-and-set (-cas) on every write
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set)]
     cas_required: Option<bool>,
 
-    /// After which time new versions are deleted; 0: as the mount has it
+    /// Delete new versions after this duration; 0 uses the mount's setting
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     delete_version_after: Option<Duration>,
 
-    /// Custom metadata; may be given several times
+    /// Custom metadata entry; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     custom_metadata: Vec<String>,
 
-    /// Remove this key of the custom metadata (patch alone); may be given several times
+    /// Custom metadata key to remove (patch only); may be repeated
     #[arg(long, value_name = "KEY")]
     remove_custom_metadata: Vec<String>,
 
@@ -67,9 +67,9 @@ impl SetArgs {
         }
         let mut custom = Map::new();
         for word in &self.custom_metadata {
-            let (key, value) = word
-                .split_once('=')
-                .ok_or_else(|| Failure::local("Error: -custom-metadata is given as key=value"))?;
+            let (key, value) = word.split_once('=').ok_or_else(|| {
+                Failure::local("Error: -custom-metadata must have the form key=value")
+            })?;
             custom.insert(key.to_owned(), json!(value));
         }
         for key in &self.remove_custom_metadata {
@@ -88,9 +88,11 @@ pub(super) async fn run(
 ) -> Result<u8, Failure> {
     match command {
         MetadataCommand::Get(args) => get(args, context).await,
-        MetadataCommand::Put(args) if !args.remove_custom_metadata.is_empty() => Err(
-            Failure::local("Error: -remove-custom-metadata is for patch alone"),
-        ),
+        MetadataCommand::Put(args) if !args.remove_custom_metadata.is_empty() => {
+            Err(Failure::local(
+                "Error: -remove-custom-metadata can only be used with `kv metadata patch`",
+            ))
+        }
         MetadataCommand::Put(args) => {
             let body = args.body()?;
             let location = args.path.find(context).await?;

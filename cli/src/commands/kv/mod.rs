@@ -1,5 +1,5 @@
-//! `tenure kv …`: the key/value engine, of either version. Which one a mount has, the server
-//! is asked.
+//! `tenure kv`: commands for the key/value engine. Each command first looks up the mount to find
+//! its version.
 
 mod get;
 mod metadata;
@@ -19,44 +19,45 @@ use crate::{
     output::data_report,
 };
 
-/// The commands on secrets.
+/// Subcommands of `tenure kv`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum KvCommand {
-    /// Show a secret
+    /// Read a secret
     Get(get::GetArgs),
-    /// Write a secret; with version 2 a new version of it
+    /// Write a secret. In version 2, this creates a new version
     #[command(after_help = crate::data_input::HELP)]
     Put(put::PutArgs),
-    /// Change fields of a secret and keep the others
+    /// Update some fields of a secret and keep the others
     #[command(after_help = crate::data_input::HELP)]
     Patch(put::PutArgs),
-    /// List the names in a folder
+    /// List the keys under a path
     List(PathArgs),
-    /// List all secrets below a folder
+    /// List all secrets under a path, recursively
     Scan(PathArgs),
-    /// Delete the latest version, or those that -versions names; undelete brings them back
+    /// Delete the latest version, or the versions in -versions. In version 2, undelete restores
+    /// them
     Delete(versions::DeleteArgs),
-    /// Bring deleted versions back
+    /// Restore deleted versions
     Undelete(versions::VersionsArgs),
-    /// Delete versions for good
+    /// Permanently delete versions
     Destroy(versions::VersionsArgs),
-    /// Write an older version as the newest one
+    /// Copy an older version of a secret to a new version
     Rollback(get::RollbackArgs),
-    /// Make the engine at a path keep versions, with all that it holds
+    /// Upgrade a version 1 engine to version 2, keeping its secrets
     EnableVersioning(MountArgs),
-    /// Show and change what is known of a secret beside its data
+    /// Read and update the metadata of a secret
     #[command(subcommand, arg_required_else_help = true)]
     Metadata(metadata::MetadataCommand),
 }
 
-/// Which secret.
+/// Arguments that identify a secret.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PathArgs {
-    /// The secret: mount and name, or with -mount the name alone
+    /// Path of the secret, including the mount unless -mount is set
     #[arg(value_name = "PATH")]
     path: String,
 
-    /// Where the engine is mounted
+    /// Mount path of the engine
     #[arg(long, value_name = "PATH")]
     mount: Option<String>,
 
@@ -64,10 +65,10 @@ pub(crate) struct PathArgs {
     common: CommonArgs,
 }
 
-/// Which engine.
+/// Flags of `tenure kv enable-versioning`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct MountArgs {
-    /// Where the engine is mounted
+    /// Mount path of the engine
     #[arg(value_name = "PATH")]
     path: String,
 
@@ -75,7 +76,7 @@ pub(crate) struct MountArgs {
     common: CommonArgs,
 }
 
-/// A secret whose mount is known.
+/// A secret's path, resolved to its mount and name.
 #[derive(Clone)]
 struct SecretLocation {
     client: Client,
@@ -97,7 +98,7 @@ impl PathArgs {
             .without_wrapping()
             .get_mount(&whole)
             .await
-            .map_err(|error| Failure::call("looking for the mount", &error))?;
+            .map_err(|error| Failure::call("looking up the mount", &error))?;
         let mount = found.path.trim_end_matches('/');
         let name = whole.strip_prefix(mount).unwrap_or(&whole);
         Ok(SecretLocation {
@@ -110,7 +111,8 @@ impl PathArgs {
 }
 
 impl SecretLocation {
-    /// The path of this part of the secret: with version 1 there is one alone.
+    /// Returns the API path for `part`, such as `data` or `metadata`. Version 1 has no such
+    /// segment.
     fn path(&self, part: &str) -> String {
         let middle = if self.versioned { part } else { "" };
         let parts = [self.mount.as_str(), middle, self.name.as_str()];
@@ -118,12 +120,13 @@ impl SecretLocation {
         parts.join("/")
     }
 
-    /// Refuses what version 1 hasn't.
+    /// Fails unless the engine is version 2.
     fn versioned(&self) -> Result<(), Failure> {
         match self.versioned {
             true => Ok(()),
             false => Err(Failure::local(
-                "Error: the engine there keeps no versions: it is not kv version 2",
+                "Error: this operation requires version 2 of the kv engine, and the mount \
+                 is not versioned",
             )),
         }
     }
@@ -192,13 +195,14 @@ async fn enable_versioning(args: MountArgs, context: &mut Context<'_>) -> Result
     Ok(code::OK)
 }
 
-/// The body of a new version: the secret as JSON text, and the version that it follows.
+/// Returns the request body for a new version. `data` is a JSON object, and `cas` is the expected
+/// current version.
 fn version_body(data: &str, cas: Option<u64>) -> String {
     let options = cas.map_or_else(String::new, |cas| format!(r#","options":{{"cas":{cas}}}"#));
     format!(r#"{{"data":{data}{options}}}"#)
 }
 
-/// Shows what a write answered: the new version, or that it is done.
+/// Prints the response to a write: the new version's metadata, or a success message.
 fn written(
     args: &PathArgs,
     location: &SecretLocation,

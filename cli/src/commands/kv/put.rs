@@ -8,14 +8,14 @@ use crate::{data_input, failure::Failure};
 /// Flags of `tenure kv put` and `tenure kv patch`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PutArgs {
-    /// Only if this version is the current one; 0: only if there is none
+    /// Write only if this is the current version; 0 writes only if the secret does not exist
     #[arg(long, value_name = "VERSION")]
     cas: Option<u64>,
 
     #[command(flatten)]
     path: PathArgs,
 
-    /// The fields: key=value, key=@file, key=-; all of them: - or @file
+    /// Fields to write: key=value, key=@file or key=-, or @file or - for a JSON object
     #[arg(value_name = "KEY=VALUE", allow_hyphen_values = true, required = true)]
     data: Vec<String>,
 }

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 /// Flags of `tenure kv delete`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DeleteArgs {
-    /// The versions. Not given: the latest
+    /// Comma-separated versions to delete. Default: the latest
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     versions: Vec<u64>,
 
@@ -20,7 +20,7 @@ pub(crate) struct DeleteArgs {
 /// Flags of `tenure kv undelete` and `tenure kv destroy`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct VersionsArgs {
-    /// The versions
+    /// Comma-separated version numbers
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',', required = true)]
     versions: Vec<u64>,
 

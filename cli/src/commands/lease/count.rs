@@ -15,16 +15,15 @@ use crate::{
 /// Flags of `tenure lease count`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CountArgs {
-    /// The path under which they lie. Not given: all
+    /// Path prefix of the leases. Default: all leases
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     prefix: String,
 
-    /// Also by the token that they belong to, by the path below the prefix, or by the role that made
-    /// the token: who holds the most comes first
+    /// Also print counts per group, largest first
     #[arg(long, value_enum, value_name = "token|path|role")]
     by: Option<By>,
 
-    /// With -by: so many rows
+    /// Number of groups to print with -by
     #[arg(long, default_value_t = 10, requires = "by")]
     top: usize,
 
@@ -32,14 +31,14 @@ pub(crate) struct CountArgs {
     common: CommonArgs,
 }
 
-/// What leases are counted by.
+/// The grouping of lease counts.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum By {
-    /// The token that they belong to.
+    /// The token that owns the lease
     Token,
-    /// The path one segment below the prefix.
+    /// The next path segment after the prefix
     Path,
-    /// The role that made the token.
+    /// The role that created the owning token
     Role,
 }
 

@@ -19,20 +19,20 @@ use crate::{
 /// Flags of `tenure lease grant`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct GrantArgs {
-    /// Under which path the lease is to lie, such as db/prod
+    /// Path to create the lease under, such as db/prod
     #[arg(value_name = "PATH")]
     path: String,
 
-    /// What is put on lease; - or @file for where it is. Not given: nothing
+    /// Payload to store with the lease, or - or @file to read it. Default: empty
     #[arg(value_name = "PAYLOAD|-|@FILE", allow_hyphen_values = true)]
     payload: Option<String>,
 
-    /// First time to live: 90 (seconds), 60s, 20m, 10h, 10d, 1h30m. 0 or not given: the
-    /// server's default
+    /// Initial TTL, such as 90 (seconds), 20m, 1h30m or 10d. If 0 or omitted, the server's default
+    /// applies
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ttl: Option<Duration>,
 
-    /// Whether the lease can be renewed. Not given: yes
+    /// Whether the lease can be renewed. Default: true
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set)]
     renewable: Option<bool>,
@@ -58,7 +58,7 @@ pub(crate) async fn run(args: GrantArgs, context: &mut Context<'_>) -> Result<u8
             .filter(|ttl| !ttl.is_zero())
             .and_then(|ttl| tenure_client::proto::Duration::try_from(ttl).ok()),
         renewable: args.renewable,
-        // A failover in the middle must not leave a person in doubt.
+        // The request ID makes it safe to retry after a failover.
         request_id: new_request_id(),
     };
     let granted = client

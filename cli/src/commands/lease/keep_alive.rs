@@ -18,7 +18,7 @@ use crate::{
     output::{Format, LineArgs, show_line},
 };
 
-/// Most bytes of ids from standard input.
+/// The maximum size of the lease IDs read from standard input.
 const IDS_BYTES_MAX: u64 = 32 << 20;
 /// How long to retry interrupted requests before any server has responded.
 const FIRST_RESPONSE_WITHIN: Duration = Duration::from_secs(15);
@@ -26,16 +26,16 @@ const FIRST_RESPONSE_WITHIN: Duration = Duration::from_secs(15);
 /// Flags of `tenure lease keep-alive`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct KeepAliveArgs {
-    /// Ids of leases; - reads more of them from standard input, with white space between
+    /// Lease IDs; - reads whitespace-separated IDs from standard input
     #[arg(value_name = "ID|-", required_unless_present = "and_token")]
     ids: Vec<String>,
 
-    /// Keep the token that you call with alive, too: its leases end with it
+    /// Also renew the current token. Its leases are revoked when it expires
     #[arg(long)]
     and_token: bool,
 
-    /// How long they shall live from each renewal on: a wish, the answers say what was granted. 0
-    /// or not given: as long as when they were made
+    /// TTL to request on each renewal; the server may grant less. If 0 or omitted, the original TTL
+    /// is requested
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     increment: Option<Duration>,
 
@@ -45,22 +45,18 @@ pub(crate) struct KeepAliveArgs {
     lines: LineArgs,
 }
 
-/// What the command says about itself.
-pub(super) const HELP: &str = "\
-Renews at once, and then before two thirds of a life are over, thousands of leases over one
-stream; a renewal that fails is tried again as long as the lease lives, at each server. It ends
-with Ctrl-C, or with exit code 2 when nothing is left to be kept alive.
-
-Examples:
-  tenure lease keep-alive -and-token db/prod/9lW7KxTz0aQhYd4mB2eVnR8s
-  tenure lease list -format=json | jq -r '.[].id' | tenure lease keep-alive -";
+/// Help text.
+pub(super) const HELP: &str = "Renews each lease immediately, and again before two thirds of its TTL have passed. One \
+     stream can renew thousands of leases. A failed renewal is retried on every server until \
+     the lease expires. The command runs until Ctrl-C, or exits with code 2 when no \
+     renewable leases remain.";
 
 pub(crate) async fn run(args: KeepAliveArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let format = args.lines.format(context.env)?;
     let increment = args.increment.filter(|increment| !increment.is_zero());
     let ids = ids(&args.ids).await?;
     if ids.is_empty() && !args.and_token {
-        return Err(Failure::local("Error: no lease is named"));
+        return Err(Failure::local("Error: no lease IDs were specified"));
     }
     let client = args.connection.client(context.env, context.console)?;
     let mut renewer = client.renewer();
@@ -81,7 +77,7 @@ pub(crate) async fn run(args: KeepAliveArgs, context: &mut Context<'_>) -> Resul
     keep(&renewer, left, format, context).await
 }
 
-/// Shows what happens until nothing is left.
+/// Prints renewal events until nothing remains to be renewed.
 async fn keep(
     renewer: &Renewer,
     mut left: BTreeSet<Renewable>,
@@ -108,7 +104,7 @@ async fn keep(
         answered = true;
         show(&kept, &news, format, context)?;
     }
-    Err(Failure::nothing("Nothing is left to be kept alive"))
+    Err(Failure::nothing("No leases or tokens remain to be renewed"))
 }
 
 /// Returns whether a failure before the first response points to a wrong address or certificate.
@@ -128,7 +124,7 @@ fn show(
             ("renewed", Some(*ends_at), warnings.join("; "))
         }
         RenewalEvent::ReachedMax { ends_at } => {
-            let detail = "it has come to its longest life";
+            let detail = "the maximum TTL has been reached";
             ("at its maximum", Some(*ends_at), detail.to_owned())
         }
         RenewalEvent::NotRenewable { ends_at } => ("not renewable", *ends_at, String::new()),
@@ -166,7 +162,7 @@ fn show(
     show_line(format, &words, &fields, context.console)
 }
 
-/// The ids that the arguments name, each once.
+/// Returns the distinct lease IDs from the arguments and standard input.
 async fn ids(arguments: &[String]) -> Result<BTreeSet<String>, Failure> {
     let mut ids = BTreeSet::new();
     for argument in arguments {
@@ -176,7 +172,8 @@ async fn ids(arguments: &[String]) -> Result<BTreeSet<String>, Failure> {
         }
         if io::stdin().is_terminal() {
             return Err(Failure::local(
-                "Error: - reads ids from standard input, which is a terminal: give them as arguments",
+                "Error: cannot read lease IDs from standard input, because it is a \
+                 terminal; pass them as arguments",
             ));
         }
         let read = tokio::task::spawn_blocking(|| {

@@ -13,22 +13,22 @@ use crate::{
     output::{leases_report, print_warnings},
 };
 
-/// Leases that are asked for at once.
+/// Leases per request.
 const PAGE_ROWS: u32 = 500;
 
 /// Flags of `tenure lease list`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListArgs {
-    /// The path under which they lie. Not given: all
+    /// Path prefix of the leases. Default: all leases
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     prefix: String,
 
-    /// Instead of your own: those of all tokens on which you may read what there is, with
-    /// `tenure lease payload`
+    /// List the leases of any token whose payload you may read with `tenure lease payload`, instead
+    /// of your own
     #[arg(long)]
     readable: bool,
 
-    /// Show so many at most
+    /// Maximum number of leases to print
     #[arg(long, value_name = "COUNT", default_value = "10000")]
     limit: NonZeroUsize,
 
@@ -61,7 +61,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     };
     leases.truncate(args.limit.get());
     if leases.is_empty() {
-        // As Vault's lists: nothing there is told, and by the exit code, too.
+        // As in Vault, an empty list prints a message and exits with 2.
         return Err(Failure::nothing("No leases found"));
     }
     args.common
@@ -69,7 +69,7 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
         .show(&leases_report(&leases), context.env, context.console)?;
     if more {
         let told = format!(
-            "There are more: -limit={} shows the first ones alone",
+            "More leases exist: the output was truncated at -limit={}",
             args.limit
         );
         context.console.error(&told);

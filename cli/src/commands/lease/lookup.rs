@@ -11,12 +11,11 @@ use crate::{
 /// Flags of `tenure lease lookup`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LookupArgs {
-    /// Id of the lease
+    /// Lease ID
     #[arg(value_name = "ID")]
     id: String,
 
-    /// Show what is on lease alone, byte by byte. It is shown to the token that the lease
-    /// belongs to, and otherwise left out
+    /// Print only the raw payload. Only the token that owns the lease receives it
     #[arg(long, conflicts_with_all = ["format", "field"])]
     payload: bool,
 
@@ -33,8 +32,8 @@ pub(crate) async fn run(args: LookupArgs, context: &mut Context<'_>) -> Result<u
     if args.payload {
         let payload = lease.payload.ok_or_else(|| {
             Failure::local(
-                "Error: the lease belongs to another token: `tenure lease payload` shows its payload to \
-                 who may read it",
+                "Error: the lease belongs to another token; use `tenure lease payload` if \
+                 you have permission to read it",
             )
         })?;
         context.console.bytes(&payload)?;

@@ -1,4 +1,4 @@
-//! `tenure lease …`.
+//! `tenure lease`: manages leases.
 
 mod count;
 mod grant;
@@ -15,38 +15,37 @@ use clap::Subcommand;
 use super::Context;
 use crate::failure::Failure;
 
-/// The commands on leases.
+/// Subcommands of `tenure lease`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum LeaseCommand {
-    /// Put something on lease for the token you call with
+    /// Create a lease that the current token owns, with an optional payload
     #[command(after_help = PAYLOAD)]
     Grant(grant::GrantArgs),
-    /// Show a lease
+    /// Print information about a lease
     Lookup(lookup::LookupArgs),
-    /// Show what is on a lease, whose ever it is
+    /// Print the payload of any token's lease
     #[command(after_help = payload::HELP)]
     Payload(payload::PayloadArgs),
-    /// Extend a lease's life
+    /// Renew a lease
     Renew(renew::RenewArgs),
-    /// End a lease, or with -prefix all under a path
+    /// Revoke a lease, or with -prefix the leases under a path
     Revoke(revoke::RevokeArgs),
     /// List leases
     List(list::ListArgs),
     /// Count leases
     Count(count::CountArgs),
-    /// Keep leases alive, as long as this runs
+    /// Renew leases continuously until interrupted
     #[command(after_help = keep_alive::HELP)]
     KeepAlive(keep_alive::KeepAliveArgs),
-    /// Show what happens to leases, as it happens
+    /// Stream lease events
     #[command(after_help = watch::HELP)]
     Watch(watch::WatchArgs),
 }
 
-/// How a payload is given.
-const PAYLOAD: &str = "\
-What is put on lease is a secret: given as an argument, other users of the machine can read it, and
-there is a warning. Give - to read it from standard input, or @file. It is kept byte by byte:
-nothing is trimmed.";
+/// Help text on passing a payload.
+const PAYLOAD: &str = "The payload is a secret. Passing it as an argument prints a warning, because other \
+     users of this machine can see it. Use - to read it from standard input, or @file. It is \
+     stored byte for byte, without trimming.";
 
 pub(crate) async fn run(command: LeaseCommand, context: &mut Context<'_>) -> Result<u8, Failure> {
     match command {
@@ -62,7 +61,7 @@ pub(crate) async fn run(command: LeaseCommand, context: &mut Context<'_>) -> Res
     }
 }
 
-/// A path as people write it: slashes at its ends don't count.
+/// Strips leading and trailing slashes.
 fn path(text: &str) -> &str {
     text.trim_matches('/')
 }

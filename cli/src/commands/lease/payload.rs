@@ -11,7 +11,7 @@ use crate::{
 /// Flags of `tenure lease payload`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct PayloadArgs {
-    /// Id of the lease
+    /// Lease ID
     #[arg(value_name = "ID")]
     id: String,
 
@@ -19,10 +19,10 @@ pub(crate) struct PayloadArgs {
     common: CommonArgs,
 }
 
-/// What the command says about itself.
-pub(super) const HELP: &str = "\
-The token that you call with needs read on sys/leases/payload/ID, whose ever the lease is. The
-payload alone is shown, byte by byte; with -format or -field the lease with it, in base64.";
+/// Help text.
+pub(super) const HELP: &str = "Requires the read capability on sys/leases/payload/ID, whichever token owns the lease. \
+     Prints only the raw payload. With -format or -field, prints the lease with its payload \
+     in base64.";
 
 pub(crate) async fn run(args: PayloadArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;

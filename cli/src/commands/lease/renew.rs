@@ -14,12 +14,12 @@ use crate::{
 /// Flags of `tenure lease renew`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RenewArgs {
-    /// Id of the lease
+    /// Lease ID
     #[arg(value_name = "ID")]
     id: String,
 
-    /// How long the lease shall live from now: a wish, the answer says what was granted. 0
-    /// or not given: as long as when it was granted
+    /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the original
+    /// TTL is requested
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     increment: Option<Duration>,
 

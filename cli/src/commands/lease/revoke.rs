@@ -13,20 +13,20 @@ use crate::{
 /// Flags of `tenure lease revoke`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RevokeArgs {
-    /// Id of the lease; with -prefix the path under which leases are to end
+    /// Lease ID, or with -prefix a path prefix
     #[arg(value_name = "ID|PREFIX")]
     id: String,
 
-    /// End all your leases under the path, in one commit; with sudo on the path those of all
-    /// tokens
+    /// Atomically revoke all your leases under the prefix. With sudo on the path, revoke the leases
+    /// of all tokens
     #[arg(long)]
     prefix: bool,
 
-    /// With -prefix: also those that an outside system would not let go, for tokens with sudo
+    /// With -prefix, remove leases even if the external system fails to revoke them. Requires sudo
     #[arg(long, requires = "prefix")]
     force: bool,
 
-    /// Wait until they have ended, as every revocation here does
+    /// Accepted for compatibility with Vault. Revocation is always synchronous
     #[arg(long)]
     sync: bool,
 

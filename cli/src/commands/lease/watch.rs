@@ -18,20 +18,21 @@ use crate::{
     output::{Format, LineArgs, show_line, time},
 };
 
-/// A watch that was never opened is given up after so long.
+/// The timeout for opening the watch.
 const OPENING: Duration = Duration::from_secs(5);
 
-/// So long an interrupted watch waits before it is tried again: a rate limit refuses at once.
+/// The delay before reopening an interrupted watch. It prevents a busy loop when a rate limit
+/// rejects the request immediately.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Flags of `tenure lease watch`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct WatchArgs {
-    /// The path under which they lie. Not given: all
+    /// Path prefix of the leases. Default: all leases
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     prefix: String,
 
-    /// Only the leases of the token of this accessor, and its end
+    /// Watch only the token with this accessor and its leases
     #[arg(
         long,
         value_name = "ACCESSOR",
@@ -40,12 +41,12 @@ pub(crate) struct WatchArgs {
     )]
     accessor: String,
 
-    /// Instead of your own: the leases of all tokens on which you may read what there is, each with
-    /// what is on it when it is granted
+    /// Watch the leases of any token whose payload you may read, instead of your own. Grant events
+    /// include the payload
     #[arg(long, conflicts_with = "accessor")]
     payloads: bool,
 
-    /// Begin with the events of this revision. Not given: from now on
+    /// Start at this revision. Default: only new events
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     since: Option<u64>,
 
@@ -55,17 +56,11 @@ pub(crate) struct WatchArgs {
     lines: LineArgs,
 }
 
-/// What the command says about itself.
-pub(super) const HELP: &str = "\
-Your own leases are shown; with sudo on sys/leases/watch/PREFIX those of all tokens, and tokens
-and prefixes that are revoked, too. Each event is shown once, in the order of the commits; when
-a server dies the watch goes on at another one. Ctrl-C ends it.
-
-Examples:
-  tenure lease watch                           everything from now on
-  tenure lease watch db/prod                   what lies under a path
-  tenure lease watch -payloads db/prod         what others put on lease there, for who may read it
-  tenure lease watch -since=4711 -format=json  from a revision on, an object a line";
+/// Help text.
+pub(super) const HELP: &str = "Prints events for your own leases. With sudo on sys/leases/watch/PREFIX, prints events \
+     for the leases of all tokens, and for revoked tokens and prefixes. Each event is \
+     printed once, in commit order. If a server fails, the watch resumes on another. Press \
+     Ctrl-C to stop.";
 
 pub(crate) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let format = args.lines.format(context.env)?;
@@ -83,17 +78,17 @@ pub(crate) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
         match watch.next().await {
             Ok(message) => {
                 if std::mem::take(&mut lost) {
-                    context.console.error("The watch goes on.");
+                    context.console.error("The watch has resumed.");
                 }
                 opened = true;
                 for event in &message.events {
                     show(event, format, context)?;
                 }
             }
-            // Where it was never opened, the address or the cluster is wrong.
+            // If the watch never opened, the address or the cluster is at fault, so do not retry.
             Err(error) if opened && error.is_transient() => {
                 if !std::mem::replace(&mut lost, true) {
-                    let told = format!("The watch is interrupted, and is tried again: {error}");
+                    let told = format!("The watch was interrupted; retrying: {error}");
                     context.console.error(&told);
                 }
                 sleep(AGAIN_AFTER).await;
@@ -103,7 +98,7 @@ pub(crate) async fn run(args: WatchArgs, context: &mut Context<'_>) -> Result<u8
     }
 }
 
-/// Why a watch ended, and what to do.
+/// Converts the error that stopped a watch, adding recovery steps if events were compacted.
 fn ended(error: &Error) -> Failure {
     let failure = Failure::call("watching leases", error);
     if !error.is_compacted() {
@@ -111,11 +106,12 @@ fn ended(error: &Error) -> Failure {
     }
     let oldest = error.metadata().get("oldest_revision");
     let since = oldest.map_or(String::new(), |oldest| {
-        format!("\n`tenure lease watch -since={oldest}` shows what is left of the events.")
+        format!("\n`tenure lease watch -since={oldest}` prints the remaining events.")
     });
     failure.with_note(&format!(
-        "Events are kept for an hour at most, and some of those that were asked for are gone.\n\
-         Begin anew: start a watch without -since, then `tenure lease list` shows what there is.{since}"
+        "Some of the requested events have been deleted. Events are retained for at most an \
+         hour.\nStart a new watch without -since, then run `tenure lease list` to get the \
+         current leases.{since}"
     ))
 }
 

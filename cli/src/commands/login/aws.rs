@@ -1,4 +1,5 @@
-//! Logins by the keys of AWS: a request to STS is signed here, and never sent there.
+//! AWS IAM login. The CLI signs an STS request and passes it to the server; it never calls STS with
+//! it.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +8,26 @@ use tenure_outbound::aws::{AwsKeys, keys::KeyFinder, login};
 use super::method::{Proof, parameters};
 use crate::failure::Failure;
 
-/// How to log in by it.
+/// Output of `tenure auth help aws`.
 pub(super) const HELP: &str = "\
 Usage: tenure login -method=aws [role=NAME] [header_value=TEXT] [region=REGION]
 
-  Logs in as a user or role of AWS. Its keys are found as AWS's own tools find them: in the environment
-  (AWS_ACCESS_KEY_ID…), in ~/.aws, by the token of a web identity, from the pod or the machine. They sign
-  who you are, and aren't sent.
+  Logs in as an IAM user or role. Credentials come from the standard AWS chain: the environment
+  (AWS_ACCESS_KEY_ID and others), ~/.aws, a web identity token, and container or instance metadata.
+  They sign an identity request. The secret key is never sent.
 
       $ tenure login -method=aws role=app
 
 Parameters:
 
-  role                     The role of the auth method. Not given: that with the name of your user or
-                           role of AWS.
-  header_value             What the server wants signed (iam_server_id_header_value).
-  region                   Whose STS the server asks, if it is that of a region (sts_region).
+  role                     Role of the auth method. Default: the name of your IAM user or role.
+  header_value             Value of the server ID header (iam_server_id_header_value).
+  region                   Region to sign for, if the server uses regional STS (sts_region).
   aws_access_key_id, aws_secret_access_key, aws_security_token
-                           Other keys than those that are found. Other users of the machine can read them
-                           here: better set them in the environment.";
+                           Credentials to use instead of the chain. Other users of this machine can
+                           see arguments, so prefer environment variables.";
 
-/// A signed request for one's own identity.
+/// Returns a signed `GetCallerIdentity` request as login credentials.
 pub(super) async fn proof(words: &[String]) -> Result<Proof, Failure> {
     let known = [
         "role",
@@ -43,14 +43,15 @@ pub(super) async fn proof(words: &[String]) -> Result<Proof, Failure> {
         .await
         .map_err(|problem| Failure::local(format!("Error: {problem}")))?;
     let data = login(&keys, text("role"), text("region"), text("header_value"));
-    let data = data.map_err(|problem| Failure::local(format!("Error signing: {problem}")))?;
+    let data = data
+        .map_err(|problem| Failure::local(format!("Error signing the AWS request: {problem}")))?;
     Ok(Proof {
         path: "login".to_owned(),
         data,
     })
 }
 
-/// Those that are given, or else those that are found.
+/// Returns the AWS credentials from the parameters, or else from the default credential chain.
 async fn keys(given: &BTreeMap<&str, &str>) -> Result<AwsKeys, String> {
     let text = |name: &str| given.get(name).filter(|text| !text.is_empty());
     match (text("aws_access_key_id"), text("aws_secret_access_key")) {
@@ -60,6 +61,6 @@ async fn keys(given: &BTreeMap<&str, &str>) -> Result<AwsKeys, String> {
             text("aws_security_token").copied(),
         )),
         (None, None) => KeyFinder::default().find().await,
-        _ => Err("aws_access_key_id and aws_secret_access_key go together".to_owned()),
+        _ => Err("aws_access_key_id and aws_secret_access_key must be used together".to_owned()),
     }
 }

@@ -1,4 +1,4 @@
-//! The auth methods by which people log in at the command line, and what each of them is told.
+//! The auth methods that `tenure login` supports, with their parameters and help.
 
 use std::collections::BTreeMap;
 
@@ -14,28 +14,28 @@ use crate::{
 /// An auth method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {
-    /// A token that somebody has already.
+    /// An existing token.
     Token,
-    /// A name and a password.
+    /// A username and password.
     Userpass,
-    /// The id of a role and a secret id.
+    /// A role ID and secret ID.
     Approle,
-    /// The service account of a pod.
+    /// A Kubernetes service account token.
     Kubernetes,
-    /// A personal token of GitHub.
+    /// A GitHub personal access token.
     Github,
-    /// A signature by the keys of AWS.
+    /// A request signed with AWS credentials.
     Aws,
 }
 
-/// What proves who somebody is: the path of the login below the mount, and a JSON object.
+/// A login request: the path relative to the mount, and the credentials as a JSON object.
 pub(super) struct Proof {
     pub(super) path: String,
     pub(super) data: Zeroizing<Vec<u8>>,
 }
 
 impl Method {
-    /// The method of this type.
+    /// Returns the method with this type name.
     pub(crate) fn find(name: &str) -> Option<Self> {
         match name {
             "token" => Some(Self::Token),
@@ -48,7 +48,7 @@ impl Method {
         }
     }
 
-    /// How to log in by it.
+    /// Returns the output of `tenure auth help`.
     pub(crate) fn help(self) -> &'static str {
         match self {
             Self::Token => TOKEN,
@@ -64,8 +64,8 @@ impl Method {
 const TOKEN: &str = "\
 Usage: tenure login [TOKEN]
 
-  Takes a token that you have already, such as one of `tenure token create`, for the commands that
-  follow. It is asked for if it isn't given; - reads it from standard input, @file from a file.
+  Stores an existing token, such as one from `tenure token create`, for later commands. Prompts for
+  the token if it is omitted. Use - to read it from standard input, or @file.
 
       $ tenure login
       Token (will be hidden):";
@@ -73,72 +73,73 @@ Usage: tenure login [TOKEN]
 const USERPASS: &str = "\
 Usage: tenure login -method=userpass username=NAME [password=PASSWORD]
 
-  Logs in by a name and a password that Tenure keeps.
+  Logs in with a username and password.
 
       $ tenure login -method=userpass username=ann
       Password (will be hidden):
 
 Parameters:
 
-  username    The name.
-  password    The password. It is asked for if it isn't given; password=- reads it from standard
-              input, password=@file from a file.";
+  username    Username.
+  password    Password. Default: prompt. Use password=- to read it from standard input, or
+              password=@file.";
 
 const APPROLE: &str = "\
 Usage: tenure login -method=approle role_id=ID [secret_id=SECRET_ID]
 
-  Logs a machine in by the id of its role and one of the role's secret ids.
+  Logs in with a role ID and one of the role's secret IDs.
 
       $ tenure login -method=approle role_id=9f1c… secret_id=@/run/secrets/secret-id
 
 Parameters:
 
-  role_id      The id of the role.
-  secret_id    The secret id, unless the role takes none. secret_id=- reads it from standard input,
-               secret_id=@file from a file.";
+  role_id      Role ID.
+  secret_id    Secret ID, if the role requires one. Use secret_id=- to read it from standard input,
+               or secret_id=@file.";
 const KUBERNETES: &str = "\
 Usage: tenure login -method=kubernetes role=ROLE [jwt=TOKEN]
 
-  Logs in as the service account of the pod that this runs in.
+  Logs in with the service account of the current pod.
 
       $ tenure login -method=kubernetes role=shop
 
 Parameters:
 
-  role    The role to log in for.
-  jwt     The token of the service account. Not given: the one that Kubernetes has given the pod;
-          jwt=- reads it from standard input, jwt=@file from a file.";
+  role    Role to log in to.
+  jwt     Service account token. Default: the token mounted in the pod. Use jwt=- to read it from
+          standard input, or jwt=@file.";
 
 const GITHUB: &str = "\
 Usage: tenure login -method=github [token=TOKEN]
 
-  Logs in by a personal access token of GitHub, which has to have the scope read:org.
+  Logs in with a GitHub personal access token that has the read:org scope.
 
       $ tenure login -method=github
       GitHub token (will be hidden):
 
 Parameters:
 
-  token    The token. Not given: that of TENURE_AUTH_GITHUB_TOKEN or VAULT_AUTH_GITHUB_TOKEN, or
-           else it is asked for; token=- reads it from standard input, token=@file from a file.";
+  token    GitHub token. Default: TENURE_AUTH_GITHUB_TOKEN, VAULT_AUTH_GITHUB_TOKEN, or a prompt.
+           Use token=- to read it from standard input, or token=@file.";
 
-/// Where a pod has the token of its service account.
+/// The path at which Kubernetes mounts a pod's service account token, as an `@file` argument.
 const TOKEN_OF_POD: &str = "@/var/run/secrets/kubernetes.io/serviceaccount/token";
 
-/// The words of a command line: `key=value`, each key once and one of these.
+/// Parses `key=value` arguments. Each key must be in `known` and appear at most once.
 pub(super) fn parameters<'w>(
     words: &'w [String],
     known: &[&str],
 ) -> Result<BTreeMap<&'w str, &'w str>, Failure> {
     let mut found = BTreeMap::new();
     for word in words {
-        // It may be a secret in the wrong place: it isn't repeated.
+        // The argument may be a misplaced secret, so the error must not include it.
         let pair = word
             .split_once('=')
             .filter(|(key, _)| known.contains(key) && !found.contains_key(key));
         let Some((key, value)) = pair else {
             let known = known.join("=…, ");
-            let message = format!("Error: the parameters are {known}=…, each given once at most");
+            let message =
+                format!("Error: unknown or repeated parameter; this method accepts {known}=…");
             return Err(Failure::local(message));
         };
         found.insert(key, value);
@@ -146,7 +147,7 @@ pub(super) fn parameters<'w>(
     Ok(found)
 }
 
-/// The token that the words name: one alone, or `token=…`. Without any it is asked for.
+/// Reads the token from a bare argument or `token=…`, or prompts for it.
 pub(super) async fn token(words: &[String], context: &mut Context<'_>) -> Result<Secret, Failure> {
     let given = match words {
         [word] if !word.contains('=') => Some(word.as_str()),
@@ -161,7 +162,7 @@ pub(super) async fn token(words: &[String], context: &mut Context<'_>) -> Result
     }
 }
 
-/// A name and a password.
+/// Builds a userpass login request.
 pub(super) async fn userpass(
     words: &[String],
     context: &mut Context<'_>,
@@ -169,7 +170,7 @@ pub(super) async fn userpass(
     let given = parameters(words, &["username", "password"])?;
     let name = given.get("username").filter(|name| !name.is_empty());
     let Some(name) = name else {
-        return Err(Failure::local("Error: give username=NAME"));
+        return Err(Failure::local("Error: username=NAME is required"));
     };
     let source = given.get("password");
     let source = source.map(|text| Source::parse(text, "Password"));
@@ -177,7 +178,7 @@ pub(super) async fn userpass(
     proof(format!("login/{name}"), &[("password", password.expose())])
 }
 
-/// The service account of this pod, or the one that is given.
+/// Builds a Kubernetes login request, by default with this pod's service account token.
 pub(super) async fn kubernetes(
     words: &[String],
     context: &mut Context<'_>,
@@ -185,9 +186,9 @@ pub(super) async fn kubernetes(
     let given = parameters(words, &["role", "jwt"])?;
     let role = given.get("role").filter(|role| !role.is_empty());
     let Some(role) = role else {
-        return Err(Failure::local("Error: give role=ROLE"));
+        return Err(Failure::local("Error: role=ROLE is required"));
     };
-    let what = "Token of the service account";
+    let what = "Service account token";
     let source = Source::parse(given.get("jwt").copied().unwrap_or(TOKEN_OF_POD), what)?;
     let jwt = source.read(what, context.console).await?;
     proof(
@@ -196,7 +197,7 @@ pub(super) async fn kubernetes(
     )
 }
 
-/// A personal token of GitHub.
+/// Builds a GitHub login request.
 pub(super) async fn github(words: &[String], context: &mut Context<'_>) -> Result<Proof, Failure> {
     let what = "GitHub token";
     let given = parameters(words, &["token"])?;
@@ -212,22 +213,23 @@ pub(super) async fn github(words: &[String], context: &mut Context<'_>) -> Resul
     proof("login".to_owned(), &[("token", token.expose())])
 }
 
-/// What is written to this path.
+/// Builds a login request that writes `fields` to `path`.
 fn proof(path: String, fields: &[(&str, &str)]) -> Result<Proof, Failure> {
     let fields: BTreeMap<_, _> = fields.iter().copied().collect();
     let data = serde_json::to_vec(&fields);
-    let data = data.map_err(|_| Failure::local("Error: that can't be written as JSON"))?;
+    let data =
+        data.map_err(|_| Failure::local("Error: failed to encode the credentials as JSON"))?;
     Ok(Proof {
         path,
         data: Zeroizing::new(data),
     })
 }
 
-/// The id of a role and a secret id.
+/// Builds an AppRole login request.
 pub(super) async fn approle(words: &[String], context: &mut Context<'_>) -> Result<Proof, Failure> {
     let given = parameters(words, &["role_id", "secret_id"])?;
     let role_id = given.get("role_id").filter(|id| !id.is_empty());
-    let role_id = role_id.ok_or_else(|| Failure::local("Error: give role_id=ID"))?;
+    let role_id = role_id.ok_or_else(|| Failure::local("Error: role_id=ID is required"))?;
     let what = "Secret ID";
     let secret_id = match given.get("secret_id") {
         Some(text) => Some(
@@ -240,7 +242,8 @@ pub(super) async fn approle(words: &[String], context: &mut Context<'_>) -> Resu
     let mut data = BTreeMap::from([("role_id", *role_id)]);
     data.extend(secret_id.iter().map(|id| ("secret_id", id.expose())));
     let data = serde_json::to_vec(&data);
-    let data = data.map_err(|_| Failure::local("Error: the ids can't be written as JSON"))?;
+    let data =
+        data.map_err(|_| Failure::local("Error: failed to encode the credentials as JSON"))?;
     Ok(Proof {
         path: "login".to_owned(),
         data: Zeroizing::new(data),

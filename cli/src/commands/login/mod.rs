@@ -1,4 +1,4 @@
-//! `tenure login`: gets a token from an auth method, or takes one, for the commands that follow.
+//! `tenure login`: obtains a token from an auth method, or verifies an existing one, and stores it.
 
 mod aws;
 mod method;
@@ -14,44 +14,35 @@ use crate::{
     token_file,
 };
 
-/// How the words are given.
-pub(super) const HELP: &str = "\
-Take a token that you have:            tenure login
-Log in with a name and a password:     tenure login -method=userpass username=ann
-Log in as a machine:                   tenure login -method=approle role_id=… secret_id=@file
-Log in as the account of a pod:        tenure login -method=kubernetes role=shop
-Log in with a token of GitHub:         tenure login -method=github
-Log in as a user or role of AWS:       tenure login -method=aws role=app
-
-`tenure auth help TYPE` shows what a method takes. A secret is asked for if it isn't given. Given as an
-argument, other users of the machine can read it: better give - to read it from standard input, or @file
-to read it from a file (password=-, password=@file).";
+/// Help text.
+pub(super) const HELP: &str = "Run `tenure auth help TYPE` for the parameters of a method. The CLI prompts for a \
+     missing token or password. Other users of this machine can see command arguments, so \
+     read secrets from standard input or a file: password=- or password=@file.";
 
 /// Flags of `tenure login`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LoginArgs {
-    /// The token, or what the method takes: key=value
+    /// Token, or the auth method's parameters as key=value
     #[arg(value_name = "TOKEN|KEY=VALUE")]
     words: Vec<String>,
 
-    /// Type of the auth method, such as userpass
+    /// Auth method type, such as userpass
     #[arg(long, value_name = "TYPE", default_value = "token")]
     method: String,
 
-    /// Where the auth method is enabled. Not given: at the name of its type
+    /// Mount path of the auth method. Default: the type
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
 
-    /// Don't keep the token for the next commands
+    /// Do not store the token
     #[arg(long)]
     no_store: bool,
 
-    /// Show nothing: the token is kept all the same
+    /// Store the token without printing it
     #[arg(long, conflicts_with_all = ["no_store", "token_only"])]
     no_print: bool,
 
-    /// Show the token alone, and don't keep it: as -field=token -no-store. With the method "token" it isn't
-    /// looked at
+    /// Print only the token, like -field=token -no-store. The token method then skips verification
     #[arg(long)]
     token_only: bool,
 
@@ -62,8 +53,9 @@ pub(crate) struct LoginArgs {
 pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let method = Method::find(&args.method).ok_or_else(|| {
         Failure::local(format!(
-            "Error: unknown auth method {:?}. `tenure auth list` shows what is enabled; by other methods \
-             you log in with `tenure write auth/…`",
+            "Error: unknown auth method {:?}. Run `tenure auth list` to see the enabled \
+             methods. For a method that `tenure login` does not support, use `tenure write \
+             auth/…`",
             args.method
         ))
     })?;
@@ -86,7 +78,7 @@ pub(crate) async fn run(args: LoginArgs, context: &mut Context<'_>) -> Result<u8
     Ok(code::OK)
 }
 
-/// The token, and the id of the request that gave or showed it.
+/// Returns the token and the ID of the request that issued or verified it.
 async fn log_in(
     method: Method,
     args: &LoginArgs,
@@ -115,7 +107,7 @@ async fn log_in(
         Method::Aws => aws::proof(&args.words).await?,
     };
     let mut client = context.anonymous(&args.common)?;
-    // What is stored is a token that can be used.
+    // Wrap only if the token is not stored: a stored token must be directly usable.
     if args.no_store || args.token_only {
         client = context.wrapping(client, &args.common)?;
     }
@@ -125,7 +117,7 @@ async fn log_in(
     Ok((login.auth, client.last_request_id()))
 }
 
-/// A token that was there before, as one that is handed out.
+/// Converts the lookup of an existing token to a login response.
 fn held(token: TokenInfo) -> Auth {
     Auth {
         client_token: token.id,
@@ -143,27 +135,27 @@ fn held(token: TokenInfo) -> Auth {
     }
 }
 
-/// Keeps the token for the next commands, and says where.
+/// Stores the token and returns the path of the token file.
 fn store(auth: &Auth, context: &mut Context<'_>) -> Result<String, Failure> {
     let path = token_file::store(&auth.client_token, context.env);
     let path = path.map_err(|error| Failure::local(format!("Error storing the token: {error}")))?;
     if context.env.setting("TOKEN").is_some() {
         context.console.error(
-            "WARNING! TENURE_TOKEN or VAULT_TOKEN is set in the environment, and takes precedence over \
-             the token that was stored: unset it.\n",
+            "WARNING! TENURE_TOKEN or VAULT_TOKEN is set and takes precedence over the \
+             stored token. Unset it to use the new token.\n",
         );
     }
     Ok(path.display().to_string())
 }
 
-/// Tells a person what has happened.
+/// Prints the messages that precede the token table.
 fn tell(
     stored: Option<&str>,
     output: &OutputArgs,
     context: &mut Context<'_>,
 ) -> Result<(), Failure> {
     if stored.is_none() {
-        let told = "The token was not stored: set TENURE_TOKEN to it to call with it.\n";
+        let told = "The token was not stored. Set TENURE_TOKEN to use it.\n";
         context.console.error(told);
     }
     if output.field.is_some() || output.format(context.env)? != Format::Table {

@@ -14,18 +14,19 @@ use crate::{
     failure::{Failure, code},
 };
 
-/// Flags of the command `enable`.
+/// Flags of `enable`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EnableArgs {
-    /// What to enable: kv or kv-v2 of secrets engines, userpass, kubernetes or github of auth methods
+    /// Type of secrets engine (such as kv, kv-v2, database or transit) or auth method (such as
+    /// userpass, approle or kubernetes)
     #[arg(value_name = "TYPE")]
     kind: String,
 
-    /// Where. Not given: at the name of its type
+    /// Mount path. Default: the type
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
 
-    /// For people
+    /// Description of the mount
     #[arg(
         long,
         value_name = "TEXT",
@@ -34,31 +35,31 @@ pub(crate) struct EnableArgs {
     )]
     description: String,
 
-    /// Life of what it hands out when none is asked for. Not given: the system's
+    /// Default TTL of the mount's leases and tokens. Default: the system default
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     default_lease_ttl: Option<Duration>,
 
-    /// Longest life of what it hands out. Not given: the system's
+    /// Maximum TTL of the mount's leases and tokens. Default: the system maximum
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_lease_ttl: Option<Duration>,
 
-    /// Kind of the tokens that an auth method makes. Not given: default-service
+    /// Type of token that an auth method issues. Default: default-service
     #[arg(long, value_enum, ignore_case = true)]
     token_type: Option<TokenKind>,
 
-    /// Version of kv: 1 or 2
+    /// Version of the kv engine: 1 or 2
     #[arg(long, value_name = "NUMBER")]
     version: Option<u32>,
 
-    /// Options of its type; may be given several times
+    /// Mount option; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     options: Vec<String>,
 
-    /// Field of requests whose values audit records show in clear; may be given several times
+    /// Request field to write to audit logs without hashing; may be repeated
     #[arg(long, value_name = "FIELD")]
     audit_non_hmac_request_keys: Vec<String>,
 
-    /// The same of answers
+    /// Response field to write to audit logs without hashing; may be repeated
     #[arg(long, value_name = "FIELD")]
     audit_non_hmac_response_keys: Vec<String>,
 

@@ -1,4 +1,5 @@
-//! `tenure secrets …` and `tenure auth …`: what is mounted. They are the same commands, on paths of their own.
+//! The mount commands that `tenure secrets` and `tenure auth` share. They differ only in the path
+//! prefix.
 
 mod enable;
 mod tune;
@@ -14,10 +15,10 @@ use crate::{
     output::{mounts_report, print_warnings},
 };
 
-/// Where auth methods are mounted.
+/// The path prefix of auth mounts.
 const AUTH: &str = "auth/";
 
-/// What the commands are about.
+/// Whether a command manages secrets engines or auth methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Secrets,
@@ -25,7 +26,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Its name.
+    /// Returns the noun used in messages.
     fn name(self) -> &'static str {
         match self {
             Self::Secrets => "secrets engine",
@@ -33,7 +34,7 @@ impl Kind {
         }
     }
 
-    /// The path of a mount, which people give without the part that all of its kind share.
+    /// Returns the full mount path. Users omit the `auth/` prefix of auth methods.
     fn path(self, shown: &str) -> String {
         match self {
             Self::Secrets => shown.to_owned(),
@@ -42,25 +43,25 @@ impl Kind {
     }
 }
 
-/// The commands on mounts.
+/// Subcommands of `tenure secrets` and `tenure auth`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum MountsCommand {
-    /// Enable one, at a path
+    /// Enable a new mount at a path
     Enable(Box<enable::EnableArgs>),
-    /// Disable what is at a path and delete all that it holds. The tokens of an auth method end
+    /// Disable a mount and delete its data. Disabling an auth method revokes its tokens
     Disable(DisableArgs),
-    /// List what is enabled
+    /// List the enabled mounts
     List(ListArgs),
-    /// Change how long what it hands out lives, its description and options
+    /// Update the TTLs, description and options of a mount
     Tune(Box<tune::TuneArgs>),
-    /// Move it to another path, with all that it holds. The tokens of an auth method end
+    /// Move a mount and its data to another path. Moving an auth method revokes its tokens
     Move(MoveArgs),
 }
 
-/// Flags of the command `disable`.
+/// Flags of `disable`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct DisableArgs {
-    /// Where it is
+    /// Mount path
     #[arg(value_name = "PATH")]
     path: String,
 
@@ -68,10 +69,10 @@ pub(crate) struct DisableArgs {
     common: CommonArgs,
 }
 
-/// Flags of the command `list`.
+/// Flags of `list`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListArgs {
-    /// Show all that is known
+    /// Include TTLs, options and other settings
     #[arg(long)]
     detailed: bool,
 
@@ -79,14 +80,14 @@ pub(crate) struct ListArgs {
     common: CommonArgs,
 }
 
-/// Flags of the command `move`.
+/// Flags of `move`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct MoveArgs {
-    /// Where it is
+    /// Current mount path
     #[arg(value_name = "SOURCE")]
     from: String,
 
-    /// Where it is to be
+    /// New mount path
     #[arg(value_name = "DESTINATION")]
     to: String,
 
@@ -108,7 +109,7 @@ pub(crate) async fn run(
     }
 }
 
-/// A path as people write it: slashes at its ends don't count.
+/// Strips leading and trailing slashes.
 fn trimmed(text: &str) -> &str {
     text.trim_matches('/')
 }
@@ -117,13 +118,13 @@ fn wire(duration: Option<Duration>) -> Option<proto::Duration> {
     duration.and_then(|duration| proto::Duration::try_from(duration).ok())
 }
 
-/// Options as they are given, and the version, which is one of them.
+/// Parses `-options`, and adds `-version` as the `version` option.
 fn options(version: Option<u32>, words: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let mut options = BTreeMap::new();
     for word in words {
         let (key, value) = word
             .split_once('=')
-            .ok_or_else(|| Failure::local("Error: -options is given as key=value"))?;
+            .ok_or_else(|| Failure::local("Error: -options must have the form key=value"))?;
         options.insert(key.to_owned(), value.to_owned());
     }
     if let Some(version) = version {

@@ -14,45 +14,47 @@ use crate::{
     failure::{Failure, code},
 };
 
-/// The auth method that is always there: it has calls of its own.
+/// The built-in token auth method, which has its own tuning RPC.
 const TOKEN: &str = "auth/token";
 
-/// Flags of the command `tune`. What isn't given stays.
+/// Flags of `tune`. Omitted settings keep their values.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct TuneArgs {
-    /// Where it is
+    /// Mount path
     #[arg(value_name = "PATH")]
     path: String,
 
-    /// For people
+    /// Description of the mount
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
 
-    /// Life of what it hands out when none is asked for; 0: the system's
+    /// Default TTL of the mount's leases and tokens; 0 uses the system default
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     default_lease_ttl: Option<Duration>,
 
-    /// Longest life of what it hands out; 0: the system's
+    /// Maximum TTL of the mount's leases and tokens; 0 uses the system maximum
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_lease_ttl: Option<Duration>,
 
-    /// Kind of the tokens that an auth method makes
+    /// Type of token that an auth method issues
     #[arg(long, value_enum, ignore_case = true)]
     token_type: Option<TokenKind>,
 
-    /// Version of kv: 2 upgrades version 1 in place
+    /// Version of the kv engine; 2 upgrades a version 1 engine in place
     #[arg(long, value_name = "NUMBER")]
     version: Option<u32>,
 
-    /// Options of its type; may be given several times
+    /// Mount option; may be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     options: Vec<String>,
 
-    /// Field of requests whose values audit records show in clear; may be given several times, and replaces what was set
+    /// Request field to write to audit logs without hashing; may be repeated. Replaces the current
+    /// list
     #[arg(long, value_name = "FIELD")]
     audit_non_hmac_request_keys: Option<Vec<String>>,
 
-    /// The same of answers
+    /// Response field to write to audit logs without hashing; may be repeated. Replaces the current
+    /// list
     #[arg(long, value_name = "FIELD")]
     audit_non_hmac_response_keys: Option<Vec<String>>,
 
@@ -124,7 +126,7 @@ fn keys(asked: Option<Vec<String>>) -> Option<AuditKeys> {
     asked.map(|keys| AuditKeys { keys })
 }
 
-/// What can be said of token/: how long its tokens live.
+/// Converts a tune request for `token/`, which supports only the TTL settings.
 fn lifetimes(asked: TuneMountRequest) -> Result<TuneTokensRequest, Failure> {
     let lifetimes = TuneTokensRequest {
         default_lease_ttl: asked.default_lease_ttl,
@@ -142,7 +144,7 @@ fn lifetimes(asked: TuneMountRequest) -> Result<TuneTokensRequest, Failure> {
     match rest == nothing {
         true => Ok(lifetimes),
         false => Err(Failure::local(
-            "Error: of token/ only -default-lease-ttl and -max-lease-ttl can be tuned",
+            "Error: token/ supports only -default-lease-ttl and -max-lease-ttl",
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! `tenure operator cluster-version …`.
+//! `tenure operator cluster-version`.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::{
     output::{Report, columns},
 };
 
-/// The commands for the cluster version.
+/// Subcommands of `tenure operator cluster-version`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum ClusterVersionCommand {
-    /// Show the cluster version and the highest version that each member supports
+    /// Print the cluster version and the highest version that each member supports
     Status(CommonArgs),
     /// Enable the features of this release once every member runs it. Older releases cannot start
     /// afterwards
@@ -55,7 +55,7 @@ async fn status(args: &CommonArgs, context: &mut Context<'_>) -> Result<(), Fail
 }
 
 fn status_report(status: GetClusterStatusResponse) -> Result<Report<StatusBody>, Failure> {
-    // A server without cluster versions sends no field. It cannot tell what other members support.
+    // An older server omits the cluster version, and cannot report what other members support.
     let is_known = status.cluster_version != 0;
     let members = status.members.into_iter().map(|member| {
         let state = member.state.filter(|_| is_known);

@@ -1,4 +1,4 @@
-//! `tenure operator generate-root`: a root token made by the holders of the unseal keys.
+//! `tenure operator generate-root`: generates a root token from a quorum of key shares.
 
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use clap::Args;
@@ -20,53 +20,52 @@ use crate::{
     secret_input::Source,
 };
 
-/// What the prompt asks for.
+/// The prompt's label.
 const WHAT: &str = "Unseal Key";
-/// What hides the token.
+/// The label of the one-time password that encodes the token.
 const OTP: &str = "the one-time password";
-/// Characters of a token, and so of a one-time password.
+/// The length of a one-time password, which must equal the length of a token.
 const OTP_CHARS: usize = TokenId::ISSUED_CHARS;
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// Flags of `tenure operator generate-root`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct GenerateRootArgs {
-    /// Where the key is: - for standard input, @file for a file. Not given: it is asked for on
-    /// the terminal, without being shown
+    /// Key share: - for standard input, or @file. Default: prompt without echo
     #[arg(value_name = "-|@FILE")]
     key: Option<String>,
 
-    /// Begin
+    /// Start a root token generation
     #[arg(long, conflicts_with_all = ["cancel", "status", "decode", "generate_otp", "key"])]
     init: bool,
 
-    /// Give it up
+    /// Cancel the current attempt
     #[arg(long, conflicts_with_all = ["status", "decode", "generate_otp", "key"])]
     cancel: bool,
 
-    /// Show how far it is
+    /// Print the progress of the current attempt
     #[arg(long, conflicts_with_all = ["decode", "generate_otp", "key"])]
     status: bool,
 
-    /// Show the token of this answer, with -otp. Needs no server
+    /// Decode this encoded token with -otp. Does not contact a server
     #[arg(long, value_name = "ENCODED", conflicts_with_all = ["generate_otp", "key"])]
     decode: Option<String>,
 
-    /// Make a one-time password. Needs no server
+    /// Generate a one-time password. Does not contact a server
     #[arg(long, conflicts_with = "key")]
     generate_otp: bool,
 
-    /// Where the one-time password is: - for standard input, @file for a file. With -init: not
-    /// given, the server makes one and shows it
+    /// One-time password: - for standard input, or @file. With -init, the default is a password
+    /// that the server generates
     #[arg(long, value_name = "-|@FILE")]
     otp: Option<String>,
 
-    /// With -init: file of a PGP public key (binary, base64 or armored) that the token is encrypted
-    /// to, in the place of a one-time password
+    /// With -init, encrypt the token with the PGP public key in this file (binary, base64 or
+    /// armored) instead of a one-time password
     #[arg(long, value_name = "FILE", requires = "init", conflicts_with = "otp")]
     pgp_key: Option<String>,
 
-    /// Names the attempt, as -init showed it. Not given: that of the attempt under way
+    /// Nonce that -init printed. Default: the nonce of the current attempt
     #[arg(long, value_name = "NONCE")]
     nonce: Option<String>,
 
@@ -74,7 +73,7 @@ pub(crate) struct GenerateRootArgs {
     common: CommonArgs,
 }
 
-/// The keys of Vault's generate-root status.
+/// The fields of Vault's generate-root status.
 #[derive(Serialize)]
 struct Body {
     started: bool,
@@ -167,8 +166,8 @@ async fn update(
             let status = status(client).await?;
             if !status.started {
                 return Err(Failure::local(
-                    "Error: no root generation is in progress. Begin one with \
-                     \"tenure operator generate-root -init\"",
+                    "Error: no root generation is in progress. Start one with \"tenure \
+                     operator generate-root -init\"",
                 ));
             }
             key_share::nonce_of(status.nonce)?
@@ -197,20 +196,22 @@ async fn read_otp(
             source.read(OTP, context.console).await.map(Some)
         }
         None if args.decode.is_some() => Err(Failure::local(
-            "Error: -decode needs the one-time password: -otp",
+            "Error: -decode requires the one-time password in -otp",
         )),
         None => Ok(None),
     }
 }
 
-/// A new one-time password, of the system's randomness.
+/// Generates a one-time password from the system's random source.
 fn new_otp() -> Result<Zeroizing<String>, Failure> {
     let mut otp = Zeroizing::new(String::with_capacity(OTP_CHARS));
     let mut bytes = Zeroizing::new([0; 64]);
     while otp.len() < OTP_CHARS {
         rustix::rand::getrandom(bytes.as_mut_slice(), rustix::rand::GetRandomFlags::empty())
-            .map_err(|error| Failure::local(format!("Error making a password: {error}")))?;
-        // Four times 62: what lies above would make some characters more frequent.
+            .map_err(|error| {
+                Failure::local(format!("Error generating a one-time password: {error}"))
+            })?;
+        // 248 is 4 * 62. Discarding larger bytes avoids modulo bias.
         let fair = bytes.iter().filter(|byte| **byte < 248);
         let letters = fair.filter_map(|byte| ALPHABET.get(usize::from(byte % 62)));
         for letter in letters.take(OTP_CHARS - otp.len()) {
@@ -220,17 +221,17 @@ fn new_otp() -> Result<Zeroizing<String>, Failure> {
     Ok(otp)
 }
 
-/// The token that an answer hides.
+/// Decodes the token by XORing it with the one-time password.
 fn decode(encoded: &str, otp: &Secret) -> Result<Zeroizing<String>, Failure> {
     let bad = |why: &str| Failure::local(format!("Error decoding the root token: {why}"));
     let bytes = STANDARD_NO_PAD.decode(encoded.trim_end_matches('='));
-    let bytes = Zeroizing::new(bytes.map_err(|_| bad("it isn't base64"))?);
+    let bytes = Zeroizing::new(bytes.map_err(|_| bad("the encoded token is not valid base64"))?);
     let otp = otp.expose().as_bytes();
     if otp.len() != bytes.len() {
-        return Err(bad("the one-time password has another length"));
+        return Err(bad("the one-time password has the wrong length"));
     }
     let token: Vec<u8> = bytes.iter().zip(otp).map(|(a, b)| a ^ b).collect();
-    let token = String::from_utf8(token).map_err(|_| bad("the one-time password is wrong"))?;
+    let token = String::from_utf8(token).map_err(|_| bad("the one-time password is incorrect"))?;
     Ok(Zeroizing::new(token))
 }
 

@@ -20,36 +20,37 @@ use crate::{
 /// Flags of `tenure operator init`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct InitArgs {
-    /// In how many shares to split the key, 1 to 255
+    /// Number of unseal key shares, from 1 to 255
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 5)]
     key_shares: u32,
 
-    /// How many of them open a server: at most -key-shares; 1 only with one share
+    /// Number of shares required to unseal. At most -key-shares; can be 1 only if there is one
+    /// share
     #[arg(short = 't', long, value_name = "COUNT", default_value_t = 3)]
     key_threshold: u32,
 
-    /// Where a provider opens the servers: in how many shares to split the recovery key
+    /// Number of recovery key shares (auto-unseal only)
     #[arg(long, value_name = "COUNT", default_value_t = 5)]
     recovery_shares: u32,
 
-    /// Where a provider opens the servers: how many of them are a quorum
+    /// Number of recovery key shares required for a quorum (auto-unseal only)
     #[arg(long, value_name = "COUNT", default_value_t = 3)]
     recovery_threshold: u32,
 
-    /// Files of PGP public keys (binary, base64 or armored), with commas between them: each key is
-    /// shown encrypted to the one at its place
+    /// Comma-separated files of PGP public keys (binary, base64 or armored). Each unseal key is
+    /// encrypted with the PGP key in the same position
     #[arg(long, value_name = "FILES", value_delimiter = ',')]
     pgp_keys: Vec<String>,
 
-    /// As -pgp-keys, for the recovery keys where a provider opens the servers
+    /// Like -pgp-keys, but for the recovery keys (auto-unseal only)
     #[arg(long, value_name = "FILES", value_delimiter = ',')]
     recovery_pgp_keys: Vec<String>,
 
-    /// File of a PGP public key: the root token is shown encrypted to it
+    /// File of a PGP public key to encrypt the root token with
     #[arg(long, value_name = "FILE")]
     root_token_pgp_key: Option<String>,
 
-    /// Only show whether the server is initialised. Exits 0 when it is, 2 when not
+    /// Only print whether the server is initialized. Exits 0 if it is, and 2 if not
     #[arg(long)]
     status: bool,
 
@@ -57,7 +58,7 @@ pub(crate) struct InitArgs {
     common: CommonArgs,
 }
 
-/// The keys that `vault operator init -format=json` shows.
+/// The fields of `vault operator init -format=json`.
 #[derive(Serialize)]
 struct InitBody {
     unseal_keys_b64: Vec<String>,
@@ -76,9 +77,10 @@ pub(crate) async fn run(args: InitArgs, context: &mut Context<'_>) -> Result<u8,
     if args.status {
         return status(&client, context).await;
     }
-    // Checked before the call: a wrong format must not lose keys that are shown once.
+    // Validate the format first: the keys are returned only once, and a later error would lose
+    // them.
     args.common.output.format(context.env)?;
-    // Which keys there will be depends on who opens the server.
+    // With auto-unseal, the server issues recovery keys instead of unseal keys.
     let opens_itself = client.seal_status().await;
     let opens_itself = opens_itself
         .map_err(|error| Failure::call("initializing", &error))?
@@ -157,7 +159,7 @@ fn report(keys: &InitKeys, threshold: u32) -> Result<Report<InitBody>, Failure> 
 
 fn text(body: &InitBody) -> String {
     let mut text = String::new();
-    // Writing to a string can't fail.
+    // Writing to a `String` cannot fail.
     for (index, key) in body.unseal_keys_b64.iter().enumerate() {
         let _ = writeln!(text, "Unseal Key {}: {key}", index + 1);
     }
@@ -169,23 +171,22 @@ fn text(body: &InitBody) -> String {
         let _ = write!(
             text,
             "Tenure is initialized with {shares} recovery key shares and a threshold of \
-             {threshold}. Keep the\nkeys and the token: they are shown this once. Give the keys to \
-             different people.\n\n\
-             The servers open themselves by the provider of their seal stanza; without it nobody \
-             can\nread the data. {threshold} recovery keys decide what needs a quorum: they open \
-             nothing.\n",
+             {threshold}. Store the\nkeys and the root token securely: they are shown only \
+             once. Give each key to a\ndifferent person.\n\nServers unseal automatically \
+             with the provider in their seal stanza. Without that\nprovider, the data cannot \
+             be decrypted. Operations that need a quorum require\n{threshold} recovery keys. \
+             Recovery keys cannot unseal a server.\n",
             shares = body.recovery_keys_shares,
             threshold = body.recovery_keys_threshold,
         );
     } else {
         let _ = write!(
             text,
-            "Tenure is initialized with {shares} key shares and a key threshold of {threshold}. \
-             Keep the\nkeys and the token: they are shown this once. Give the keys to different \
-             people.\n\n\
-             Each server starts sealed, and after each restart it is sealed again: {threshold} of \
-             the keys\nopen it (tenure operator unseal). With fewer of them nobody can read \
-             the data,\nand nobody can bring it back.\n",
+            "Tenure is initialized with {shares} key shares and a key threshold of \
+             {threshold}. Store the\nkeys and the root token securely: they are shown only \
+             once. Give each key to a\ndifferent person.\n\nA server is sealed whenever it \
+             starts. To unseal it, submit {threshold} of the keys with\n\"tenure operator \
+             unseal\". With fewer keys, the data cannot be decrypted or\nrecovered.\n",
             shares = body.unseal_shares,
             threshold = body.unseal_threshold,
         );

@@ -1,5 +1,4 @@
-//! How a key share comes in: from the terminal, standard input or a file, and with a warning
-//! from the arguments.
+//! Reads a key share from a prompt, standard input, a file or (with a warning) an argument.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use tenure_client::Secret;
@@ -11,7 +10,7 @@ use crate::{
     secret_input::{Source, prompt},
 };
 
-/// Reads a share from where `source` says: `-` or `@file`; without one, it is asked for.
+/// Reads a key share from `source`, or prompts for it if there is none.
 pub(super) async fn read(
     source: Option<&str>,
     what: &str,
@@ -27,19 +26,19 @@ pub(super) async fn read(
     decode(&key)
 }
 
-/// The nonce of an attempt as its status shows it. A server that takes these calls from everybody
-/// shows it to those alone who may.
+/// Checks that a status response includes the nonce. A server that allows unauthenticated key
+/// operations returns it only to authorized callers.
 pub(super) fn nonce_of(shown: String) -> Result<String, Failure> {
     if shown.is_empty() {
         let message =
-            "Error: the server doesn't show the nonce to who has no token: give it with -nonce";
+            "Error: the server does not reveal the nonce without a token; pass it with -nonce";
         return Err(Failure::local(message));
     }
     Ok(shown)
 }
 
-/// A key as `operator init` shows it: hex or base64. Hex is tried first: base64 of a key
-/// that happens to be all hex digits is next to impossible.
+/// Decodes a key share from hex or base64. Hex is tried first, because a base64 share is very
+/// unlikely to contain only hex digits.
 fn decode(key: &Secret) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let text = key.expose();
     hex::decode(text)

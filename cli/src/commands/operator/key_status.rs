@@ -17,7 +17,7 @@ pub(crate) struct KeyStatusArgs {
     common: CommonArgs,
 }
 
-/// The keys of Vault's key-status.
+/// The fields of Vault's `sys/key-status`.
 #[derive(Serialize)]
 pub(super) struct KeyStatusBody {
     term: u32,

@@ -1,4 +1,5 @@
-//! `tenure operator members`: the nodes as clients see them. `tenure operator raft list-peers` tells how the log stands.
+//! `tenure operator members`: lists the nodes and their addresses. `tenure operator raft
+//! list-peers` reports replication state.
 
 use clap::Args;
 use serde::Serialize;
@@ -30,7 +31,7 @@ struct Node {
     api_address: String,
     cluster_address: String,
     active_node: bool,
-    /// Absent: the node didn't answer.
+    /// `None` if the node did not respond.
     version: Option<String>,
 }
 

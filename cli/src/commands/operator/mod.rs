@@ -1,4 +1,4 @@
-//! `tenure operator …`.
+//! `tenure operator`: cluster administration.
 
 mod cluster_version;
 mod generate_root;
@@ -25,39 +25,39 @@ use clap::Subcommand;
 use super::Context;
 use crate::failure::Failure;
 
-/// The commands of an operator.
+/// Subcommands of `tenure operator`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum OperatorCommand {
-    /// Make a new cluster: shows the unseal keys and the first root token, once
+    /// Initialize a new cluster. Prints the unseal keys and the initial root token, only once
     Init(init::InitArgs),
-    /// Give a server one of the unseal keys; as many as the threshold open it
+    /// Submit an unseal key. The server unseals once it has the threshold number of keys
     Unseal(unseal::UnsealArgs),
-    /// Seal a server: its keys are wiped from memory
+    /// Seal a server and erase its encryption keys from memory
     Seal(seal::SealArgs),
-    /// Add a barrier key: it seals all that is written from then on
+    /// Rotate the barrier key. New writes are encrypted with the new key
     Rotate(rotate::RotateArgs),
-    /// Show when barrier keys are added without being asked for, or with flags set it
+    /// Print or update the settings for automatic barrier key rotation
     RotateConfig(rotate_config::RotateConfigArgs),
-    /// Show the term of the barrier key
+    /// Print the term and install time of the current barrier key
     KeyStatus(key_status::KeyStatusArgs),
-    /// Make the unseal keys anew, with the ones in force
+    /// Generate new unseal or recovery keys, using a quorum of the current keys
     #[command(alias = "rotate-keys")]
     Rekey(rekey::RekeyArgs),
-    /// Make a root token with the unseal keys
+    /// Generate a root token, using a quorum of unseal or recovery keys
     GenerateRoot(generate_root::GenerateRootArgs),
-    /// Make the active node hand over to another one
+    /// Make the active node transfer leadership to another node
     StepDown(step_down::StepDownArgs),
-    /// Show the nodes of the cluster, and which one is active
+    /// List the cluster's nodes and show which is active
     Members(members::MembersArgs),
-    /// Show the cluster version, or raise it after an upgrade
+    /// Print the cluster version, or raise it after an upgrade
     #[command(subcommand, arg_required_else_help = true)]
     ClusterVersion(cluster_version::ClusterVersionCommand),
-    /// Show the metrics of a server, as Prometheus reads them
+    /// Print a server's metrics in Prometheus format
     Metrics(metrics::MetricsArgs),
-    /// Show and change the members of the cluster; save and restore its state
+    /// Manage Raft membership and snapshots
     #[command(subcommand, arg_required_else_help = true)]
     Raft(raft::RaftCommand),
-    /// Let expiration go on after a restore
+    /// Control lease expiration after a snapshot restore
     #[command(subcommand, arg_required_else_help = true)]
     Expiration(snapshot::ExpirationCommand),
 }

@@ -1,5 +1,4 @@
-//! PGP public keys as they are named on the command line: files that hold one each, binary, in base64
-//! or armored. They are no secrets.
+//! Reads PGP public keys from files. Each file has one key, in binary, base64 or armored form.
 
 use std::{fs::File, io::Read};
 
@@ -7,20 +6,20 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 
 use crate::failure::Failure;
 
-/// Most bytes of a file: what the server takes, in base64.
+/// The maximum file size: the server's limit, allowing for base64 encoding.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// Reads the keys of these files, in their order.
+/// Reads one key from each file, in order.
 pub(super) fn read_all(files: &[String]) -> Result<Vec<Vec<u8>>, Failure> {
     files.iter().map(|file| read(file)).collect()
 }
 
-/// Reads the key of a file; an `@` before its name is as good as none.
+/// Reads the key in `file`. A leading `@` is optional.
 pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
     let file = file.trim();
     if file.starts_with("keybase:") {
         return Err(Failure::local(
-            "Error: keys of Keybase are not fetched: export the key to a file and name that",
+            "Error: Keybase keys are not supported; export the key to a file and pass its path",
         ));
     }
     let name = file.strip_prefix('@').unwrap_or(file);
@@ -32,7 +31,7 @@ pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
     let read = opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     read.map_err(|error| unreadable(&error))?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(unreadable(&"longer than 64 KiB"));
+        return Err(unreadable(&"the file exceeds 64 KiB"));
     }
     if bytes.is_empty() {
         return Err(unreadable(&"the file is empty"));
@@ -40,7 +39,8 @@ pub(super) fn read(file: &str) -> Result<Vec<u8>, Failure> {
     Ok(decode(bytes))
 }
 
-/// Base64, over several lines too, is decoded; the server tells binary from armored.
+/// Decodes base64, which may span lines. Other input is returned unchanged: the server detects
+/// binary and armored keys.
 fn decode(bytes: Vec<u8>) -> Vec<u8> {
     let text: Vec<u8> = bytes
         .iter()

@@ -1,4 +1,4 @@
-//! `tenure operator raft …`.
+//! `tenure operator raft`: manages cluster membership.
 
 use std::time::Duration;
 
@@ -22,21 +22,20 @@ use crate::{
     secret_input::Source,
 };
 
-/// The commands on the cluster's members.
+/// Subcommands of `tenure operator raft`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum RaftCommand {
-    /// Mint a short-lived token with which new servers may join
+    /// Create a short-lived token that lets new servers join
     JoinToken(JoinTokenArgs),
-    /// Tell a server that is not initialised to join a cluster
+    /// Join an uninitialized server to a cluster
     Join(JoinArgs),
-    /// Show the members
+    /// List the Raft members and their state
     ListPeers(ListPeersArgs),
-    /// Take a member out of the cluster for good
+    /// Permanently remove a member from the cluster
     RemovePeer(RemovePeerArgs),
-    /// When a majority of the members is gone for good: make this server the only member of its
-    /// cluster. Needs the server to be stopped
+    /// Make a stopped server the only member of its cluster, after the permanent loss of quorum
     Recover(recover::RecoverArgs),
-    /// Save, restore and look at snapshots of the cluster's state
+    /// Save, restore and inspect snapshots
     #[command(subcommand, arg_required_else_help = true)]
     Snapshot(snapshot::SnapshotCommand),
 }
@@ -44,7 +43,7 @@ pub(crate) enum RaftCommand {
 /// Flags of `tenure operator raft join-token`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct JoinTokenArgs {
-    /// How long the token is good for. 0 or not given: the server's default
+    /// TTL of the join token. If 0 or omitted, the server's default applies
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ttl: Option<Duration>,
 
@@ -55,13 +54,12 @@ pub(crate) struct JoinTokenArgs {
 /// Flags of `tenure operator raft join`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct JoinArgs {
-    /// Peer addresses of members, tried in turn
+    /// Cluster addresses of existing members, tried in order
     #[arg(value_name = "HOST:PORT", required = true)]
     peers: Vec<String>,
 
-    /// The join token: - to read it from standard input, @file to read it from a file. Not
-    /// given: the server proves that you hold the unseal keys; give it those with `tenure
-    /// operator unseal` next
+    /// Join token: - for standard input, or @file. Without it, the server authenticates with the
+    /// unseal keys, so run `tenure operator unseal` next
     #[arg(long, value_name = "-|@FILE", allow_hyphen_values = true)]
     join_token: Option<String>,
 
@@ -79,11 +77,11 @@ pub(crate) struct ListPeersArgs {
 /// Flags of `tenure operator raft remove-peer`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RemovePeerArgs {
-    /// Name of the member
+    /// Node name of the member
     #[arg(required_unless_present = "node_id", conflicts_with = "node_id")]
     name: Option<String>,
 
-    /// Its number, instead of its name
+    /// Numeric Raft ID of the member, instead of its name
     #[arg(long, value_name = "NUMBER")]
     node_id: Option<u64>,
 
@@ -114,7 +112,7 @@ async fn join_token(args: JoinTokenArgs, context: &mut Context<'_>) -> Result<()
     let minted = client
         .create_join_token(args.ttl.filter(|ttl| !ttl.is_zero()))
         .await
-        .map_err(|error| Failure::call("minting join token", &error))?;
+        .map_err(|error| Failure::call("creating join token", &error))?;
     let body = JoinTokenBody {
         join_token: minted.token.expose().to_owned(),
         expire_time: minted.expire_time.as_ref().map(time),
@@ -145,13 +143,13 @@ async fn join(args: JoinArgs, context: &mut Context<'_>) -> Result<(), Failure> 
         .map_err(|error| Failure::call("joining", &error))?;
     let text = match node_id {
         Some(id) => format!("Success! The server has joined as node {id}."),
-        None => "The server will join once it is given the unseal keys: tenure operator unseal"
+        None => "The server will join once it has the unseal keys. Run: tenure operator unseal"
             .to_owned(),
     };
     context.console.line(&text)
 }
 
-/// The shape of `vault operator raft list-peers -format=json`, with more in it.
+/// A superset of `vault operator raft list-peers -format=json`.
 #[derive(Clone, Serialize)]
 struct PeersBody {
     config: PeersConfig,
@@ -190,8 +188,8 @@ async fn list_peers(args: ListPeersArgs, context: &mut Context<'_>) -> Result<()
         .show(&report, context.env, context.console)
 }
 
-/// Said beside members that no quorum confirms.
-const WITHOUT_QUORUM: &str = "there is no quorum: this is what the server that answered knew last";
+/// The warning for a member list that no quorum has confirmed.
+const WITHOUT_QUORUM: &str = "there is no quorum: this is the responding server's last known state";
 
 fn peers_report(
     status: &GetClusterStatusResponse,

@@ -1,4 +1,4 @@
-//! `tenure operator raft recover`: on a server that is stopped, without asking any server.
+//! `tenure operator raft recover`: works offline on the data directory of a stopped server.
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},
@@ -17,11 +17,11 @@ use crate::{
 /// Flags of `tenure operator raft recover`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RecoverArgs {
-    /// Data folder of the server: `path` of storage "raft" in its configuration
+    /// Data directory of the server (`path` in its storage "raft" stanza)
     #[arg(value_name = "DATA_FOLDER")]
     folder: PathBuf,
 
-    /// Go on without being asked
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 }
@@ -36,8 +36,8 @@ pub(crate) async fn run(args: RecoverArgs, context: &mut Context<'_>) -> Result<
     let name = survivor.name().to_owned();
     recover(survivor).await.map_err(|e| failed(&e))?;
     context.console.line(&format!(
-        "Success! {name} is the only member of its cluster now. Start it and unseal it; then bring the \
-         others back, each with an empty data folder."
+        "Success! {name} is now the only member of its cluster. Start and unseal it, then \
+         rejoin the other nodes, each with an empty data directory."
     ))
 }
 
@@ -58,34 +58,34 @@ fn describe(survivor: &Survivor) -> String {
         .collect();
     let facts = key_values(&[
         ("This server".to_owned(), survivor.name().to_owned()),
-        ("Last write that it has".to_owned(), last),
-        ("Its log ends at".to_owned(), {
+        ("Last write".to_owned(), last),
+        ("Last log entry".to_owned(), {
             let (term, index) = (survivor.last_term(), survivor.last_index());
             format!("term {term}, index {index}")
         }),
-        ("Members to be dropped".to_owned(), others.join(", ")),
+        ("Members to remove".to_owned(), others.join(", ")),
     ]);
     format!(
-        "{facts}\n\
-         This server becomes the only member of its cluster, with the data that it has.\n\
-         - What the cluster acknowledged after that last write is LOST for good.\n\
-         - Do this only if a majority of the members will never come back. Of several survivors take \
-         the one\n  whose log ends at the highest term, and with the same term at the highest index.\n\
-         - The others must never run again with the data that they have: a majority of them would go \
-         on as a\n  second cluster. Empty their data folders; then they join anew.\n"
+        "{facts}\nThis server will become the only member of its cluster, with its current \
+         data.\n- Writes that the cluster acknowledged after the last write above will be \
+         LOST permanently.\n- Continue only if a majority of the members will never return. \
+         If several servers survive, choose\n  the one whose log has the highest term, and \
+         then the highest index.\n- Never start the other members with their current data: a \
+         majority of them would form a second\n  cluster. Empty their data directories, then \
+         rejoin them.\n"
     )
 }
 
-/// Asks for the name of the server on the terminal.
+/// Prompts for the server's name as confirmation.
 async fn is_confirmed(name: &str) -> Result<bool, Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::local(
-            "Error: standard input isn't a terminal, so nobody can be asked. Give -yes if you are sure; \
-             nothing was changed.",
+            "Error: cannot prompt for confirmation: standard input is not a terminal. Use \
+             -yes to confirm. Nothing was changed.",
         ));
     }
     let mut shown = io::stderr().lock();
-    let _ = write!(shown, "Type the name of this server ({name}) to go on: ");
+    let _ = write!(shown, "Type the name of this server ({name}) to continue: ");
     let _ = shown.flush();
     drop(shown);
     let read = tokio::task::spawn_blocking(|| {
@@ -94,6 +94,6 @@ async fn is_confirmed(name: &str) -> Result<bool, Failure> {
     });
     let line = read.await.map_err(io::Error::other).and_then(|line| line);
     let line =
-        line.map_err(|error| Failure::local(format!("Error reading the answer: {error}")))?;
+        line.map_err(|error| Failure::local(format!("Error reading the confirmation: {error}")))?;
     Ok(line.trim() == name)
 }

@@ -1,4 +1,4 @@
-//! `tenure operator rekey`: unseal keys (or recovery keys) made anew.
+//! `tenure operator rekey`: generates new unseal keys or recovery keys.
 
 use std::fmt::Write;
 
@@ -20,65 +20,64 @@ use crate::{
     output::{Report, key_values},
 };
 
-/// What the prompt asks for.
+/// The prompt's label.
 pub(super) const WHAT: &str = "Key";
 
 /// Flags of `tenure operator rekey`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RekeyArgs {
-    /// Where the key is: - for standard input, @file for a file. Not given: it is asked for on
-    /// the terminal, without being shown
+    /// Key share: - for standard input, or @file. Default: prompt without echo
     #[arg(value_name = "-|@FILE")]
     pub(super) key: Option<String>,
 
-    /// Begin: with -key-shares and -key-threshold
+    /// Start a rekey with -key-shares and -key-threshold
     #[arg(long, conflicts_with_all = ["cancel", "status", "key"])]
     init: bool,
 
-    /// Give it up; with -verify, begin the proof of the new keys again
+    /// Cancel the rekey. With -verify, restart only the verification
     #[arg(long, conflicts_with_all = ["status", "key"])]
     cancel: bool,
 
-    /// Show how far it is; with -verify, how far the proof is
+    /// Print the progress of the rekey, or with -verify of the verification
     #[arg(long, conflicts_with = "key")]
     status: bool,
 
-    /// With -init: the new keys must be proven before they are in force. Else: the key is one of
-    /// the new ones, and proves them
+    /// With -init, require verification before the new keys take effect. Otherwise, submit a new
+    /// key for verification
     #[arg(long)]
     verify: bool,
 
-    /// Which keys: barrier (unseal keys) or recovery
+    /// Keys to replace: barrier (unseal keys) or recovery
     #[arg(long, value_enum, default_value_t = Target::Barrier)]
     pub(super) target: Target,
 
-    /// Names the attempt, as -init showed it. Not given: that of the attempt under way
+    /// Nonce that -init printed. Default: the nonce of the current attempt
     #[arg(long, value_name = "NONCE")]
     pub(super) nonce: Option<String>,
 
-    /// In how many shares to split the new key, 1 to 255. Not given: 5, or none of a key that a
-    /// provider keeps
+    /// Number of new key shares, from 1 to 255. Default: 5, or none for an auto-unseal root key
     #[arg(short = 'n', long, value_name = "COUNT")]
     key_shares: Option<u32>,
 
-    /// How many of them give it. Not given: 3, or none
+    /// Number of new shares required to reconstruct the key. Default: 3, or none for an auto-unseal
+    /// root key
     #[arg(short = 't', long, value_name = "COUNT")]
     key_threshold: Option<u32>,
 
-    /// With -init: files of PGP public keys (binary, base64 or armored), with commas between them:
-    /// each new key is shown encrypted to the one at its place
+    /// With -init, comma-separated files of PGP public keys (binary, base64 or armored). Each new
+    /// key is encrypted with the PGP key in the same position
     #[arg(long, value_name = "FILES", value_delimiter = ',', requires = "init")]
     pgp_keys: Vec<String>,
 
-    /// With -init and -pgp-keys: the cluster keeps the encrypted keys, too
+    /// With -init and -pgp-keys, also store the encrypted keys in the cluster
     #[arg(long, requires_all = ["init", "pgp_keys"])]
     backup: bool,
 
-    /// Show the encrypted keys that the cluster keeps
+    /// Print the backup of the encrypted keys
     #[arg(long, conflicts_with_all = ["init", "cancel", "status", "verify", "backup_delete", "key"])]
     backup_retrieve: bool,
 
-    /// Delete them
+    /// Delete the backup of the encrypted keys
     #[arg(long, conflicts_with_all = ["init", "cancel", "status", "verify", "key"])]
     backup_delete: bool,
 
@@ -86,7 +85,7 @@ pub(crate) struct RekeyArgs {
     pub(super) common: CommonArgs,
 }
 
-/// Which keys.
+/// The keys to replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Target {
     #[value(alias = "root")]
@@ -103,7 +102,7 @@ impl Target {
     }
 }
 
-/// The keys of Vault's rekey status.
+/// The fields of Vault's rekey status.
 #[derive(Serialize)]
 struct StatusBody {
     started: bool,
@@ -118,7 +117,7 @@ struct StatusBody {
     backup: bool,
 }
 
-/// The keys of a rekey that is complete.
+/// The fields of a completed rekey.
 #[derive(Serialize)]
 struct KeysBody {
     nonce: String,
@@ -133,7 +132,8 @@ struct KeysBody {
 
 pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8, Failure> {
     let client = context.client(&args.common)?;
-    // Checked before the call: a wrong format must not lose keys that are shown once.
+    // Validate the format first: the keys are returned only once, and a later error would lose
+    // them.
     args.common.output.format(context.env)?;
     let target = args.target.wire();
     if args.backup_retrieve {
@@ -186,7 +186,7 @@ pub(crate) async fn run(args: RekeyArgs, context: &mut Context<'_>) -> Result<u8
     }
 }
 
-/// In how many shares, and how many of them give the key.
+/// Returns the number of shares and the threshold, applying the defaults.
 async fn split(args: &RekeyArgs, client: &Client) -> Result<(u32, u32), Failure> {
     let is_asked = args.key_shares.is_some() || args.key_threshold.is_some();
     if !is_asked && args.target == Target::Barrier {
@@ -204,7 +204,7 @@ async fn split(args: &RekeyArgs, client: &Client) -> Result<(u32, u32), Failure>
 
 pub(super) fn not_started(what: &str) -> Failure {
     Failure::local(format!(
-        "Error: {what} is in progress. Begin a rekey with \"tenure operator rekey -init\""
+        "Error: {what} is in progress. Start a rekey with \"tenure operator rekey -init\""
     ))
 }
 
@@ -234,8 +234,9 @@ async fn update(
     }
     if answer.in_doubt {
         context.console.error(
-            "WARNING! It isn't known whether the new keys are in force: the active node was lost \
-             meanwhile.\nKeep the old ones and the new ones until one of both opened a server.",
+            "WARNING! The active node failed during the rekey, so the new keys may or may \
+             not be in effect.\nKeep both the old and the new keys until one set has \
+             unsealed a server.",
         );
     }
     let body = KeysBody {
@@ -263,10 +264,11 @@ fn keys_text(body: &KeysBody, threshold: u32) -> String {
     let mut text = String::new();
     let shares = body.keys.len();
     if shares == 0 {
-        return "Success! The root key is a new one, which the provider keeps.\n".to_owned();
+        return "Success! Replaced the root key. The seal provider protects the new key.\n"
+            .to_owned();
     }
     for (index, key) in body.keys_base64.iter().enumerate() {
-        // Writing to a string can't fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(text, "Key {}", index + 1);
         let _ = match body.pgp_fingerprints.get(index) {
             Some(fingerprint) => writeln!(text, " fingerprint: {fingerprint}; value: {key}"),
@@ -276,16 +278,16 @@ fn keys_text(body: &KeysBody, threshold: u32) -> String {
     if body.verification_required {
         let _ = write!(
             text,
-            "\nVerification Nonce: {}\n\nThe {shares} new keys are not in force yet: prove \
-             {threshold} of them with\n\"tenure operator rekey -verify\". Until then the old ones \
-             hold. If they are lost, they\nmust be made again.\n",
+            "\nVerification Nonce: {}\n\nThe {shares} new keys are not in effect yet. \
+             Verify {threshold} of them with\n\"tenure operator rekey -verify\". Until then, \
+             the old keys remain valid. If you\nlose the new keys, start the rekey again.\n",
             body.verification_nonce
         );
     } else {
         let _ = write!(
             text,
-            "\nThe {shares} new keys are in force, {threshold} of them are needed; the old ones \
-             give nothing any\nmore. They are shown this once.\n"
+            "\nThe {shares} new keys are in effect, with a threshold of {threshold}. The \
+             old keys are no\nlonger valid. The new keys are shown only once.\n"
         );
     }
     text

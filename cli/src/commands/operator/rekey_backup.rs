@@ -1,5 +1,5 @@
-//! `tenure operator rekey -backup-retrieve` and `-backup-delete`: the encrypted keys that the cluster was
-//! told to keep.
+//! `tenure operator rekey -backup-retrieve` and `-backup-delete`: manage the backup of the
+//! PGP-encrypted key shares.
 
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -13,7 +13,8 @@ use crate::{
     output::Report,
 };
 
-/// The keys of Vault's backup: by fingerprint, since somebody may hold several.
+/// The fields of Vault's rekey backup. Shares are grouped by fingerprint, because one person may
+/// hold several.
 #[derive(Serialize)]
 struct BackupBody {
     nonce: String,
@@ -21,7 +22,7 @@ struct BackupBody {
     keys_base64: BTreeMap<String, Vec<String>>,
 }
 
-/// Shows them.
+/// Prints the backup.
 pub(super) async fn retrieve(
     client: &Client,
     target: RekeyTarget,
@@ -38,7 +39,7 @@ pub(super) async fn retrieve(
     let mut text = format!("Nonce: {}\n", body.nonce);
     for share in backup.shares {
         let (fingerprint, base64) = (share.pgp_fingerprint, STANDARD.encode(&share.message));
-        // Writing to a string can't fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, "\nFingerprint: {fingerprint}\nKey: {base64}");
         let hex = body.keys.entry(fingerprint.clone()).or_default();
         hex.push(hex::encode(&share.message));
@@ -52,7 +53,7 @@ pub(super) async fn retrieve(
     Ok(code::OK)
 }
 
-/// Deletes them.
+/// Deletes the backup.
 pub(super) async fn delete(
     client: &Client,
     target: RekeyTarget,

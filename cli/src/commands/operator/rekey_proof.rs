@@ -1,4 +1,4 @@
-//! `tenure operator rekey -verify`: the proof that the holders of new keys have them.
+//! `tenure operator rekey -verify`: confirms that the key holders received the new keys.
 
 use serde::Serialize;
 use tenure_client::{Client, proto::RekeyVerificationStatus};
@@ -13,7 +13,7 @@ use crate::{
     output::{Report, key_values},
 };
 
-/// The keys of a proof.
+/// The fields of the verification status.
 #[derive(Serialize)]
 struct ProofBody {
     started: bool,
@@ -24,7 +24,7 @@ struct ProofBody {
     complete: bool,
 }
 
-/// Gives one of the new keys.
+/// Submits one new key share for verification.
 pub(super) async fn prove(
     args: &RekeyArgs,
     client: &Client,
@@ -37,7 +37,7 @@ pub(super) async fn prove(
             let status = client.rekey_verification(target).await;
             let status = status.map_err(|error| Failure::call("reading status", &error))?;
             if !status.started {
-                return Err(not_started("no proof of new keys"));
+                return Err(not_started("no rekey verification"));
             }
             key_share::nonce_of(status.nonce)?
         }
@@ -49,7 +49,7 @@ pub(super) async fn prove(
     show_proof(args, &status, answer.complete, context)
 }
 
-/// Shows how far the proof is.
+/// Prints the progress of the verification.
 pub(super) fn show_proof(
     args: &RekeyArgs,
     status: &RekeyVerificationStatus,
@@ -65,7 +65,7 @@ pub(super) fn show_proof(
         complete,
     };
     let table = if complete {
-        "Success! The new keys are proven and in force; the old ones give nothing any more.\n"
+        "Success! The new keys are verified and in effect. The old keys are no longer valid.\n"
             .to_owned()
     } else {
         key_values(&[

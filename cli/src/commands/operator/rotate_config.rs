@@ -1,4 +1,4 @@
-//! `tenure operator rotate-config`: when keys are rotated by themselves.
+//! `tenure operator rotate-config`: configures automatic barrier key rotation.
 
 use std::time::Duration;
 
@@ -16,15 +16,15 @@ use crate::{
 /// Flags of `tenure operator rotate-config`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RotateConfigArgs {
-    /// Whether the active server adds a barrier key by itself
+    /// Whether the active node rotates the barrier key automatically
     #[arg(long, value_name = "BOOL", action = clap::ArgAction::Set)]
     enabled: Option<bool>,
 
-    /// After so many operations (committed transactions) with one key, 1000000 to 3865470566
+    /// Rotate after this many committed transactions, from 1000000 to 3865470566
     #[arg(long, value_name = "COUNT")]
     max_operations: Option<u64>,
 
-    /// When the key is so old: at least 24h, or 0 for never
+    /// Rotate when the key reaches this age: at least 24h, or 0 to disable
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     interval: Option<Duration>,
 
@@ -36,7 +36,7 @@ pub(crate) struct RotateConfigArgs {
 struct Body {
     enabled: bool,
     max_operations: u64,
-    /// Seconds; 0: never.
+    /// In seconds. 0 disables rotation by age.
     interval: i64,
 }
 

@@ -1,5 +1,7 @@
-//! `tenure operator raft snapshot …`. A file that is there is a whole one: it gets its name
-//! after its last byte is on the disk and was verified.
+//! `tenure operator raft snapshot` and `tenure operator expiration`.
+//!
+//! A saved snapshot gets its final name only after it is verified and synced, so a file with that
+//! name is always complete.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -21,27 +23,27 @@ use crate::{
     output::{OutputArgs, Report, key_values, time},
 };
 
-/// Bytes that are read of a file at a time.
+/// The read buffer size.
 const READ_BYTES: usize = 256 << 10;
-/// A snapshot is for its owner alone, although it holds ciphertext only.
+/// Only the owner can read a snapshot, although it contains only ciphertext.
 const FILE_MODE: u32 = 0o600;
 
-/// The commands on snapshots.
+/// Subcommands of `tenure operator raft snapshot`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum SnapshotCommand {
-    /// Save a snapshot of the cluster's state, while it goes on
+    /// Save a snapshot of the running cluster to a file
     Save(SaveArgs),
-    /// Put the state of a snapshot in the place of the cluster's. Expiration is held afterwards:
-    /// see tenure operator expiration resume
+    /// Replace the cluster's state with a snapshot. Expiration is then held until you run `tenure
+    /// operator expiration resume`
     Restore(RestoreArgs),
-    /// Show what a snapshot is, and whether it is whole. Needs no server
+    /// Verify a snapshot file and print its metadata. Does not contact a server
     Inspect(InspectArgs),
 }
 
 /// Flags of `tenure operator raft snapshot save`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct SaveArgs {
-    /// File to be written
+    /// File to write
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -52,12 +54,12 @@ pub(crate) struct SaveArgs {
 /// Flags of `tenure operator raft snapshot restore`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RestoreArgs {
-    /// File to be restored
+    /// Snapshot file to restore
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Also a snapshot that was made under other unseal keys: then all servers are sealed, and
-    /// open with the unseal keys of the snapshot
+    /// Allow a snapshot that has different unseal keys. All servers then seal, and need the
+    /// snapshot's unseal keys
     #[arg(long)]
     force: bool,
 
@@ -68,7 +70,7 @@ pub(crate) struct RestoreArgs {
 /// Flags of `tenure operator raft snapshot inspect`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct InspectArgs {
-    /// File to be looked at
+    /// Snapshot file to inspect
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -104,7 +106,7 @@ async fn save_to(client: &Client, path: &Path) -> Result<Summary, Failure> {
         Failure::local(format!("Error writing {}: {error}", path.display()))
     };
     let call = |error: &_| Failure::call("saving the snapshot", error);
-    // Before anything is asked of the server: a folder that can't be written to is known now.
+    // Create the file first, so that an unwritable directory fails before the download starts.
     let mut partial = Partial::create(path).map_err(failed)?;
     let mut snapshot = client.save_snapshot().await.map_err(|e| call(&e))?;
     let mut decoder = Decoder::default();
@@ -128,7 +130,8 @@ fn not_one(path: &Path, error: &FormatError) -> Failure {
     Failure::local(format!("Error: {}: {error}", path.display()))
 }
 
-/// A file without its name yet. It goes unless it is kept: Ctrl-C leaves nothing.
+/// A temporary file that is deleted on drop unless it was persisted, so Ctrl-C leaves nothing
+/// behind.
 struct Partial {
     file: File,
     path: Option<PathBuf>,
@@ -162,7 +165,7 @@ impl Partial {
 impl Drop for Partial {
     fn drop(&mut self) {
         if let Some(path) = self.path.take() {
-            // Nothing more can be done about it here.
+            // Best effort: `drop` cannot report an error.
             let _ = fs::remove_file(path);
         }
     }
@@ -178,7 +181,7 @@ struct RestoreBody {
 
 async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Failure> {
     let client = context.client(&args.common)?;
-    // A file that isn't whole needs no server to be refused.
+    // Reject a corrupt or truncated file before uploading it.
     summary_of(&args.file)?;
     let path = args.file.clone();
     let restored = client
@@ -205,10 +208,11 @@ async fn restore(args: RestoreArgs, context: &mut Context<'_>) -> Result<(), Fai
     let output = &args.common.output;
     output.show(&report, context.env, context.console)?;
     context.console.error(
-        "The snapshot is restored. Expiration is held: nothing that has expired is cleared away \
-         until you run `tenure operator expiration resume`. Don't run it while another cluster still uses the \
-         databases and accounts of the snapshot: it ends users there and changes passwords. Revoking and unmounting \
-         end users there even now.",
+        "The snapshot is restored. Expiration is held: expired leases and tokens are not \
+         cleaned up until you run `tenure operator expiration resume`. Do not run it while \
+         another cluster still uses the snapshot's databases and cloud accounts, because it \
+         deletes users and rotates passwords there. Revoking leases and disabling mounts \
+         deletes such users even while expiration is held.",
     );
     Ok(())
 }
@@ -260,7 +264,7 @@ fn shown(ms: u64) -> String {
     })
 }
 
-/// Reads a whole file, as it was saved by us or by Vault's clients, and verifies it.
+/// Verifies a snapshot file, saved by this CLI or by a Vault client, and returns its summary.
 fn summary_of(path: &Path) -> Result<Summary, Failure> {
     let failed = |error: std::io::Error| {
         Failure::local(format!("Error reading {}: {error}", path.display()))
@@ -290,10 +294,10 @@ pub(crate) struct ResumeArgs {
     connection: ConnectionArgs,
 }
 
-/// The commands on expiration.
+/// Subcommands of `tenure operator expiration`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum ExpirationCommand {
-    /// Let expiration go on after a restore
+    /// Resume expiration after a snapshot restore
     Resume(ResumeArgs),
 }
 
@@ -309,7 +313,7 @@ pub(crate) async fn expiration(
         .map_err(|error| Failure::call("resuming expiration", &error))?;
     let since = held.as_ref().map_or_else(|| "n/a".to_owned(), time);
     context.console.line(&format!(
-        "Success! Expiration goes on. It was held since {since}."
+        "Success! Resumed expiration. It was held since {since}."
     ))?;
     Ok(code::OK)
 }

@@ -23,6 +23,6 @@ pub(crate) async fn run(args: StepDownArgs, context: &mut Context<'_>) -> Result
         .map_err(|error| Failure::call("stepping down", &error))?;
     context
         .console
-        .line("Success! The active node has handed over.")?;
+        .line("Success! The active node has stepped down.")?;
     Ok(code::OK)
 }

@@ -8,18 +8,17 @@ use super::{
 };
 use crate::failure::{Failure, code};
 
-/// What the prompt asks for.
+/// The prompt's label.
 const WHAT: &str = "Unseal Key";
 
 /// Flags of `tenure operator unseal`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct UnsealArgs {
-    /// The key; better - to read it from standard input, or @file to read it from a file. Not
-    /// given: it is asked for on the terminal, without being shown
+    /// Unseal key, or preferably - for standard input, or @file. Default: prompt without echo
     #[arg(value_name = "KEY|-|@FILE", conflicts_with = "reset")]
     key: Option<String>,
 
-    /// Drop the keys that the server has been given so far
+    /// Discard the keys submitted so far
     #[arg(long)]
     reset: bool,
 

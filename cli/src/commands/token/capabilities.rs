@@ -15,21 +15,21 @@ use crate::{
 /// Flags of `tenure token capabilities`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CapabilitiesArgs {
-    /// The paths, such as sys/leases/lookup. Before them may stand whose: a token, or - or @file for
-    /// where it is. Not given: the token you call with
+    /// Paths to check, such as sys/leases/lookup, optionally preceded by a token, - or @file.
+    /// Default: the current token
     #[arg(value_name = "[TOKEN|-|@FILE] PATH", required = true)]
     paths: Vec<String>,
 
-    /// Whose: a token, or - or @file for where it is
+    /// Token to check, or - or @file to read it
     #[arg(long, value_name = "TOKEN|-|@FILE", conflicts_with = "accessor")]
     token: Option<String>,
 
-    /// Whose: an accessor
+    /// Accessor of the token to check
     #[arg(long, value_name = "ACCESSOR")]
     accessor: Option<String>,
 
-    /// Say which rule of which policies decides on each path. You must be allowed to read the policies
-    /// of the token
+    /// Print the rule and policies that apply to each path. Requires permission to read the token's
+    /// policies
     #[arg(long)]
     explain: bool,
 
@@ -71,8 +71,8 @@ pub(crate) async fn run(
     Ok(code::OK)
 }
 
-/// Whether a word before the paths is a token, or says where one is: no path worth asking about is a
-/// single segment.
+/// Returns whether the first argument is a token, `-` or `@file` rather than a path. Every useful
+/// path contains a slash.
 fn is_token(word: &str) -> bool {
     word.starts_with('@') || !word.contains('/')
 }

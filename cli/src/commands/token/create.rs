@@ -16,41 +16,41 @@ use crate::{
     secret_input::Source,
 };
 
-/// Kinds of tokens.
+/// Token types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Kind {
-    /// Stored, renewable, revocable; may have children.
+    /// Stored on the server; can be renewed, revoked and have children
     Service,
-    /// Encrypted and self-contained: neither renewable nor revocable.
+    /// Encrypted and self-contained; cannot be renewed or revoked
     Batch,
 }
 
 /// Flags of `tenure token create`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct CreateArgs {
-    /// First time to live: 90 (seconds), 60s, 20m, 10h, 10d, 1h30m. 0 or not given: the
-    /// server's default
+    /// Initial TTL, such as 90 (seconds), 20m, 1h30m or 10d. If 0 or omitted, the server's default
+    /// applies
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ttl: Option<Duration>,
 
-    /// Longest life from now, renewals included. 0 or not given: the server's maximum
+    /// Maximum lifetime, including renewals. If 0 or omitted, the server's maximum applies
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     explicit_max_ttl: Option<Duration>,
 
-    /// Make a periodic token: each renewal sets exactly this, without an end. Needs sudo
+    /// Create a periodic token, whose TTL is reset to this period on each renewal, indefinitely.
+    /// Requires sudo
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     period: Option<Duration>,
 
-    /// Name of a policy; may be given several times. Not given: the policies of the token
-    /// you call with
+    /// Policy to attach; may be repeated. Default: the current token's policies
     #[arg(long, value_name = "NAME", action = ArgAction::Append)]
     policy: Vec<String>,
 
-    /// A note, shown at look-up; may be given several times
+    /// Metadata entry, shown in lookups; may be repeated
     #[arg(long, value_name = "KEY=VALUE", action = ArgAction::Append, value_parser = key_value)]
     metadata: Vec<(String, String)>,
 
-    /// A name for people to know it by
+    /// Display name of the token
     #[arg(
         long,
         value_name = "NAME",
@@ -59,33 +59,33 @@ pub(crate) struct CreateArgs {
     )]
     display_name: String,
 
-    /// How often the token may be used. 0 or not given: as often as you like
+    /// Maximum number of uses. If 0 or omitted, uses are unlimited
     #[arg(long, value_name = "COUNT")]
     use_limit: Option<u32>,
 
-    /// Make an orphan: it doesn't end with the token you call with. Needs update on
+    /// Create a token without a parent, so that it outlives the current token. Requires update on
     /// auth/token/create-orphan, or sudo on auth/token/create
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           default_value_t = false, hide_default_value = true, value_name = "BOOL", hide_possible_values = true,
           action = ArgAction::Set)]
     orphan: bool,
 
-    /// Leave the policy "default" out
+    /// Do not attach the "default" policy
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           default_value_t = false, hide_default_value = true, value_name = "BOOL", hide_possible_values = true,
           action = ArgAction::Set)]
     no_default_policy: bool,
 
-    /// Whether the token can be renewed. Not given: yes
+    /// Whether the token can be renewed. Default: true
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set)]
     renewable: Option<bool>,
 
-    /// Kind of the token. Not given: as the role says, or else service
+    /// Token type. Default: the role's type, or service
     #[arg(long, value_enum, ignore_case = true)]
     r#type: Option<Kind>,
 
-    /// Make it with this role. Needs update on auth/token/create/<role>
+    /// Token role to use. Requires update on auth/token/create/NAME
     #[arg(
         long,
         value_name = "NAME",
@@ -95,12 +95,12 @@ pub(crate) struct CreateArgs {
     )]
     role: String,
 
-    /// A network that the token may be used from; may be given several times
+    /// CIDR block that the token can be used from; may be repeated
     #[arg(long, value_name = "NETWORK", action = ArgAction::Append)]
     bound_cidr: Vec<String>,
 
-    /// The token's value, chosen by you; better - to read it from standard input, or @file to read
-    /// it from a file. Needs sudo on auth/token/create
+    /// Custom token value, or preferably - for standard input, or @file. Requires sudo on
+    /// auth/token/create
     #[arg(long, value_name = "ID|-|@FILE", allow_hyphen_values = true)]
     id: Option<String>,
 
@@ -112,8 +112,8 @@ pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u
     let id = match &args.id {
         None => None,
         Some(source) => {
-            let source = Source::parse(source, "Token id")?;
-            Some(source.read("Token id", context.console).await?)
+            let source = Source::parse(source, "Token ID")?;
+            Some(source.read("Token ID", context.console).await?)
         }
     };
     let client = context.client(&args.common)?;
@@ -137,7 +137,7 @@ pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u
             Some(Kind::Service) => TokenType::Service,
             Some(Kind::Batch) => TokenType::Batch,
         } as i32,
-        // A failover in the middle must not leave a person in doubt.
+        // The request ID makes it safe to retry after a failover.
         request_id: new_request_id(),
     };
     let auth = create(&client, request)
@@ -151,8 +151,8 @@ pub(crate) async fn run(args: CreateArgs, context: &mut Context<'_>) -> Result<u
     Ok(code::OK)
 }
 
-/// There are two rights to make an orphan: a path of its own, and `sudo` on that of all tokens, which is
-/// what Vault's command line uses. Who has either gets one.
+/// Creates the token. An orphan can be authorized in two ways: by `auth/token/create-orphan`, or by
+/// `sudo` on `auth/token/create`, which Vault's CLI uses. This tries both.
 async fn create(client: &Client, request: CreateTokenRequest) -> Result<Auth, Error> {
     let with_sudo = request.orphan.then(|| CreateTokenRequest {
         orphan: false,
@@ -167,13 +167,13 @@ async fn create(client: &Client, request: CreateTokenRequest) -> Result<Auth, Er
         (made, _) => return made,
     };
     match client.create_token(request).await {
-        // The first refusal names the smaller right.
+        // Report the first denial, because it names the narrower permission.
         Err(error) if is_denied(&error) => Err(denied),
         made => made,
     }
 }
 
-/// 0 means "not given", as with Vault's command line.
+/// Converts a duration flag. As in Vault's CLI, 0 means unset.
 fn wire(duration: Option<Duration>) -> Option<tenure_client::proto::Duration> {
     duration
         .filter(|duration| !duration.is_zero())
@@ -183,7 +183,7 @@ fn wire(duration: Option<Duration>) -> Option<tenure_client::proto::Duration> {
 fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?} isn't key=value")),
+        _ => Err(format!("{text:?} must have the form key=value")),
     }
 }
 
@@ -192,7 +192,7 @@ fn notes(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, Failu
     for (key, value) in pairs {
         if notes.contains_key(&key) {
             return Err(Failure::local(format!(
-                "Error: -metadata {key:?} is given twice"
+                "Error: duplicate -metadata key {key:?}"
             )));
         }
         notes.insert(key, value);

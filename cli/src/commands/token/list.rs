@@ -15,13 +15,13 @@ use crate::{
     output::tokens_report,
 };
 
-/// Tokens that are asked for at once.
+/// Tokens per request.
 const PAGE_ROWS: u32 = 500;
 
 /// Flags of `tenure token list`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListArgs {
-    /// Those that were made with this role alone
+    /// List only tokens created with this role
     #[arg(
         long,
         value_name = "NAME",
@@ -30,7 +30,7 @@ pub(crate) struct ListArgs {
     )]
     role: String,
 
-    /// Those that have this policy alone
+    /// List only tokens that have this policy
     #[arg(
         long,
         value_name = "NAME",
@@ -39,7 +39,7 @@ pub(crate) struct ListArgs {
     )]
     policy: String,
 
-    /// Those whose display name begins so alone
+    /// List only tokens whose display name has this prefix
     #[arg(
         long,
         value_name = "PREFIX",
@@ -48,16 +48,16 @@ pub(crate) struct ListArgs {
     )]
     display_name: String,
 
-    /// Orphans alone, or with =false those that are none
+    /// List only orphan tokens, or with =false only tokens that have a parent
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set)]
     orphan: Option<bool>,
 
-    /// Those that end within this time alone
+    /// List only tokens that expire within this duration
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     expires_within: Option<Duration>,
 
-    /// Show so many at most
+    /// Maximum number of tokens to print
     #[arg(long, value_name = "COUNT", default_value = "10000")]
     limit: NonZeroUsize,
 
@@ -94,14 +94,14 @@ pub(crate) async fn run(args: ListArgs, context: &mut Context<'_>) -> Result<u8,
     };
     tokens.truncate(args.limit.get());
     if tokens.is_empty() {
-        // As Vault's lists: nothing there is told, and by the exit code, too.
+        // As in Vault, an empty list prints a message and exits with 2.
         return Err(Failure::nothing("No tokens found"));
     }
     let output = &args.common.output;
     output.show(&tokens_report(&tokens), context.env, context.console)?;
     if more {
         let told = format!(
-            "There are more: -limit={} shows the first ones alone",
+            "More tokens exist: the output was truncated at -limit={}",
             args.limit
         );
         context.console.error(&told);

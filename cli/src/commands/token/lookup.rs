@@ -14,8 +14,7 @@ use crate::{
 /// Flags of `tenure token lookup`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LookupArgs {
-    /// The token, or - or @file for where it is; or with -accessor an accessor. Not given: the token
-    /// you call with
+    /// Token, or - or @file to read it, or with -accessor an accessor. Default: the current token
     #[arg(value_name = "TOKEN|-|@FILE|ACCESSOR")]
     target: Option<String>,
 

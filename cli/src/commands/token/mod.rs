@@ -1,4 +1,4 @@
-//! `tenure token …`.
+//! `tenure token`: manages tokens.
 
 mod capabilities;
 mod create;
@@ -15,37 +15,36 @@ use tenure_client::Secret;
 use super::Context;
 use crate::{failure::Failure, secret_input::Source};
 
-/// The commands on tokens.
+/// Subcommands of `tenure token`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum TokenCommand {
-    /// Make a token, a child of the one you call with
+    /// Create a token, by default as a child of the current token
     Create(create::CreateArgs),
-    /// Show a token: your own, another one, or that of an accessor
+    /// Print information about a token
     #[command(after_help = SECRETS)]
     Lookup(lookup::LookupArgs),
-    /// Extend a token's life: your own, another one's, or that of an accessor
+    /// Renew a token
     #[command(after_help = SECRETS)]
     Renew(renew::RenewArgs),
-    /// End a token and its descendants: your own, another one, or that of an accessor
+    /// Revoke a token and its descendants
     #[command(after_help = SECRETS)]
     Revoke(revoke::RevokeArgs),
-    /// List the tokens of the cluster: who has them, made how, with which rights, for how long
+    /// List the cluster's tokens with their origin, policies and TTL
     List(list::ListArgs),
-    /// Show which token was made by which, and ends with it
+    /// Print tokens as a tree of parents and children
     Tree(tree::TreeArgs),
-    /// Write, show, list and delete the roles with which tokens are made
+    /// Write, read, list and delete token roles
     #[command(subcommand, arg_required_else_help = true)]
     Role(role::RoleCommand),
-    /// Show what a token may do with paths, and with -explain why
+    /// Print a token's capabilities on one or more paths
     #[command(after_help = SECRETS)]
     Capabilities(capabilities::CapabilitiesArgs),
 }
 
-/// How a token is given.
-pub(super) const SECRETS: &str = "\
-A token is a secret: given as an argument, other users of the machine can read it, and there is a
-warning. Give - to read it from standard input (on a terminal it is asked for without being shown),
-or @file to read it from a file. An accessor is no secret.";
+/// Help text on passing a token.
+pub(super) const SECRETS: &str = "Passing a token as an argument prints a warning, because other users of this machine \
+     can see it. Use - to read it from standard input (or a hidden prompt on a terminal), or \
+     @file to read it from a file. Accessors are not secret.";
 
 pub(crate) async fn run(command: TokenCommand, context: &mut Context<'_>) -> Result<u8, Failure> {
     match command {
@@ -60,24 +59,25 @@ pub(crate) async fn run(command: TokenCommand, context: &mut Context<'_>) -> Res
     }
 }
 
-/// The token that a positional argument names.
+/// Reads the token from a positional argument, which may be `-` or `@file`.
 async fn token_argument(argument: &str, context: &mut Context<'_>) -> Result<Secret, Failure> {
     Source::parse(argument, "Token")?
         .read("Token", context.console)
         .await
 }
 
-/// `-accessor`: Vault's flag says that the argument is one, and manuals also write `-accessor=<accessor>`.
+/// The `-accessor` flag. In Vault it marks the positional argument as an accessor, but many guides
+/// write `-accessor=<accessor>`, so both forms are accepted.
 #[derive(Args, Clone, Debug)]
 struct AccessorArgs {
-    /// The argument is an accessor; or -accessor=ACCESSOR without an argument
+    /// Treat the argument as an accessor. -accessor=ACCESSOR also works
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "ACCESSOR")]
     accessor: Option<String>,
 }
 
 impl AccessorArgs {
-    /// The accessor that is meant, if one is.
+    /// Returns the accessor from either form, or `None` if the flag is not set.
     fn of<'a>(&'a self, argument: Option<&'a str>) -> Result<Option<&'a str>, Failure> {
         let accessor = match (self.accessor.as_deref(), argument) {
             (None | Some("false"), _) => return Ok(None),
@@ -85,12 +85,13 @@ impl AccessorArgs {
             (accessor, None) => accessor,
             (Some(_), Some(_)) => {
                 return Err(Failure::local(
-                    "Error: name one accessor: -accessor=ACCESSOR, or -accessor ACCESSOR",
+                    "Error: specify only one accessor: -accessor=ACCESSOR or -accessor ACCESSOR",
                 ));
             }
         };
         let accessor = accessor.filter(|accessor| !accessor.is_empty());
-        let accessor = accessor.ok_or_else(|| Failure::local("Error: -accessor needs an accessor"));
+        let accessor =
+            accessor.ok_or_else(|| Failure::local("Error: -accessor requires an accessor"));
         accessor.map(Some)
     }
 }

@@ -17,16 +17,15 @@ use crate::{
 /// Flags of `tenure token renew`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RenewArgs {
-    /// The token, or - or @file for where it is; or with -accessor an accessor. Not given: the token
-    /// you call with
+    /// Token, or - or @file to read it, or with -accessor an accessor. Default: the current token
     #[arg(value_name = "TOKEN|-|@FILE|ACCESSOR")]
     target: Option<String>,
 
     #[command(flatten)]
     accessor: AccessorArgs,
 
-    /// How long the token shall live from now: a wish, the answer says what was granted. 0
-    /// or not given: as long as when it was made
+    /// TTL to request, counted from now; the server may grant less. If 0 or omitted, the original
+    /// TTL is requested
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     increment: Option<Duration>,
 

@@ -11,20 +11,20 @@ use crate::{
     failure::{Failure, code},
 };
 
-/// Longest wait of `-after`.
+/// The maximum delay of `-after`.
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
-/// What ends besides the token itself.
+/// Revocation modes. Without one, the token's descendants are revoked too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Mode {
-    /// Nothing: the token's children become orphans and live on.
+    /// Revoke only the token. Its children become orphans
     Orphan,
 }
 
 /// Flags of `tenure token revoke`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RevokeArgs {
-    /// The token, or - or @file for where it is; or with -accessor an accessor
+    /// Token, or - or @file to read it, or with -accessor an accessor
     #[arg(
         value_name = "TOKEN|-|@FILE|ACCESSOR",
         required_unless_present_any = ["revoke_self", "accessor"]
@@ -34,16 +34,16 @@ pub(crate) struct RevokeArgs {
     #[command(flatten)]
     accessor: AccessorArgs,
 
-    /// Revoke the token you call with
+    /// Revoke the current token
     #[arg(long = "self", id = "revoke_self", conflicts_with_all = ["target", "accessor", "mode"])]
     revoke_self: bool,
 
-    /// Wait so long first, an hour at most: for hooks that run while others still need the token
+    /// Wait this long (at most 1h) before revoking. Useful in shutdown hooks, while other processes
+    /// still need the token
     #[arg(long, value_name = "DURATION", value_parser = pause)]
     after: Option<Duration>,
 
-    /// "orphan" leaves the children of the token alive, as orphans. Not given: its
-    /// descendants end with it
+    /// Revocation mode. Default: revoke the token and all its descendants
     #[arg(long, value_enum, value_name = "MODE", conflicts_with = "accessor")]
     mode: Option<Mode>,
 
@@ -55,7 +55,7 @@ fn pause(text: &str) -> Result<Duration, String> {
     let pause = duration::parse(text)?;
     match pause <= PAUSE_MAX {
         true => Ok(pause),
-        false => Err("is longer than an hour".to_owned()),
+        false => Err("must be at most 1h".to_owned()),
     }
 }
 
@@ -75,8 +75,8 @@ pub(crate) async fn run(args: RevokeArgs, context: &mut Context<'_>) -> Result<u
     } else {
         let target = target.ok_or_else(|| {
             Failure::local(
-                "Error: name what to revoke: - or @file for a token, -accessor with an \
-                 accessor, or -self for the token you call with",
+                "Error: specify a token (- or @file), an accessor (-accessor) or the \
+                 current token (-self)",
             )
         })?;
         let token = token_argument(target, context).await?;

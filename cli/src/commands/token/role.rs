@@ -1,4 +1,4 @@
-//! `tenure token role …`.
+//! `tenure token role`: manages token roles.
 
 use std::time::Duration;
 
@@ -12,76 +12,76 @@ use crate::{
     output::{names_report, role_report},
 };
 
-/// The commands on token roles.
+/// Subcommands of `tenure token role`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum RoleCommand {
-    /// Write a role, new or changed. What isn't given stays as it is
+    /// Create or update a token role. Omitted settings keep their values
     Write(Box<WriteArgs>),
-    /// Show a role
+    /// Print a token role
     Read(NameArgs),
-    /// List the names of all roles
+    /// List token roles
     List(ListArgs),
-    /// Delete a role. Its tokens live on, and can't be renewed any more
+    /// Delete a token role. Its tokens remain valid but can no longer be renewed
     Delete(NameArgs),
 }
 
 /// Flags of `tenure token role write`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct WriteArgs {
-    /// Its name
+    /// Role name
     name: String,
 
-    /// Policies that its tokens may have, with commas between them; "" for none of its own
+    /// Comma-separated policies that the role's tokens may have; "" clears the list
     #[arg(long, value_name = "NAMES")]
     allowed_policies: Option<String>,
 
-    /// Policies that its tokens can't have
+    /// Comma-separated policies that the role's tokens must not have
     #[arg(long, value_name = "NAMES")]
     disallowed_policies: Option<String>,
 
-    /// Patterns of policies that its tokens may have: * stands for any text
+    /// Comma-separated glob patterns of allowed policies; * matches any characters
     #[arg(long, value_name = "PATTERNS")]
     allowed_policies_glob: Option<String>,
 
-    /// Patterns of policies that its tokens can't have
+    /// Comma-separated glob patterns of disallowed policies
     #[arg(long, value_name = "PATTERNS")]
     disallowed_policies_glob: Option<String>,
 
-    /// Whether its tokens have no parent
+    /// Whether tokens are created without a parent
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set)]
     orphan: Option<bool>,
 
-    /// Whether its tokens can be renewed. In a new role: yes
+    /// Whether tokens can be renewed. Default for a new role: true
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
           value_name = "BOOL", hide_possible_values = true, action = ArgAction::Set)]
     renewable: Option<bool>,
 
-    /// What the path of its tokens ends with
+    /// Suffix to append to the path of each token
     #[arg(long, value_name = "SUFFIX")]
     path_suffix: Option<String>,
 
-    /// Make its tokens periodic: each renewal sets exactly this; 0 for not
+    /// Create periodic tokens, whose TTL is reset to this period on each renewal; 0 disables
     #[arg(long, visible_alias = "token-period", value_name = "DURATION", value_parser = duration::parse)]
     period: Option<Duration>,
 
-    /// Longest life of its tokens; 0 for that of any token
+    /// Maximum lifetime of tokens; 0 uses the general maximum
     #[arg(long, visible_alias = "token-explicit-max-ttl", value_name = "DURATION", value_parser = duration::parse)]
     explicit_max_ttl: Option<Duration>,
 
-    /// How often its tokens can be used; 0 for as often as you like
+    /// Maximum number of uses per token; 0 means unlimited
     #[arg(long, visible_alias = "token-num-uses", value_name = "COUNT")]
     num_uses: Option<u32>,
 
-    /// Networks that its tokens may be used from, with commas between them; "" for any
+    /// Comma-separated CIDR blocks that tokens can be used from; "" allows any address
     #[arg(long, visible_alias = "token-bound-cidrs", value_name = "NETWORKS")]
     bound_cidrs: Option<String>,
 
-    /// Kind of its tokens
+    /// Type of token that the role issues
     #[arg(long, visible_alias = "token-type", value_enum, ignore_case = true)]
     r#type: Option<TokenKind>,
 
-    /// Whether its tokens go without the policy "default"
+    /// Do not attach the "default" policy to tokens
     #[arg(long, visible_alias = "token-no-default-policy", num_args = 0..=1, require_equals = true,
           default_missing_value = "true", value_name = "BOOL", hide_possible_values = true,
           action = ArgAction::Set)]
@@ -91,10 +91,10 @@ pub(crate) struct WriteArgs {
     common: CommonArgs,
 }
 
-/// Flags of the commands on one role.
+/// Flags of `tenure token role read` and `delete`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct NameArgs {
-    /// Its name
+    /// Role name
     name: String,
 
     #[command(flatten)]
@@ -117,7 +117,7 @@ pub(crate) async fn run(command: RoleCommand, context: &mut Context<'_>) -> Resu
     }
 }
 
-/// Names with commas between them.
+/// Splits a comma-separated list.
 fn texts(text: Option<String>) -> Option<Texts> {
     let text = text?;
     let values = text

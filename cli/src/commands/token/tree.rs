@@ -14,17 +14,17 @@ use crate::{
     output::tree_report,
 };
 
-/// Tokens that are asked for at once.
+/// Tokens per request.
 const PAGE_ROWS: u32 = 500;
 
 /// Flags of `tenure token tree`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct TreeArgs {
-    /// Accessor of the token to begin with. Not given: all trees
+    /// Accessor of the token at the root of the tree. Default: all trees
     #[arg(value_name = "ACCESSOR", default_value = "", hide_default_value = true)]
     accessor: String,
 
-    /// Show so many tokens at most
+    /// Maximum number of tokens to print
     #[arg(long, value_name = "COUNT", default_value = "10000")]
     limit: NonZeroUsize,
 
@@ -60,8 +60,8 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
         .show(&report, context.env, context.console)?;
     if more {
         let told = format!(
-            "There are more: -limit={} shows some of them alone, and those below a token that is left \
-             out as if they had no parent",
+            "More tokens exist: the output was truncated at -limit={}. Tokens whose parent \
+             was omitted appear as roots",
             args.limit
         );
         context.console.error(&told);
@@ -69,7 +69,7 @@ pub(crate) async fn run(args: TreeArgs, context: &mut Context<'_>) -> Result<u8,
     Ok(code::OK)
 }
 
-/// The tokens with their depth, each behind its parent; the older of two siblings first.
+/// Returns the tokens and their depths in depth-first order, with older siblings first.
 fn in_order(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
     let known: BTreeSet<String> = tokens.iter().map(|token| token.accessor.clone()).collect();
     let mut children: BTreeMap<String, Vec<TokenSummary>> = BTreeMap::new();
@@ -79,7 +79,7 @@ fn in_order(tokens: Vec<TokenSummary>) -> Vec<(usize, TokenSummary)> {
         children.entry(parent).or_default().push(token);
     }
     for siblings in children.values_mut() {
-        // The last one is taken first.
+        // Sort newest first, because `pop` takes from the end.
         siblings.sort_by(|a, b| {
             let made = |token: &TokenSummary| token.creation_time.map(|at| (at.seconds, at.nanos));
             (made(b), &b.accessor).cmp(&(made(a), &a.accessor))
