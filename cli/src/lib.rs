@@ -11,16 +11,20 @@ mod console;
 mod data_input;
 mod duration;
 mod env;
+mod examples;
 mod failure;
+mod help;
 mod moved;
 mod output;
+#[cfg(test)]
+mod reference;
 mod secret_input;
 mod token_file;
 
 use std::ffi::OsString;
 
 use clap::{
-    CommandFactory, Parser,
+    CommandFactory, FromArgMatches, Parser,
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
@@ -78,7 +82,8 @@ writes, and then from ~/.vault-token.";
 pub fn main<I: IntoIterator<Item = OsString>>(argv: I) -> u8 {
     let mut console = Console::new();
     let argv = args::double_dashes(argv);
-    let cli = match Cli::try_parse_from(&argv) {
+    let matches = definition().try_get_matches_from(&argv);
+    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return usage(&error, argv.len(), &mut console),
     };
@@ -124,5 +129,11 @@ fn usage(error: &clap::Error, words: usize, console: &mut Console) -> u8 {
 
 /// Returns the definition of all commands, for shell completion and generated documentation.
 pub fn definition() -> clap::Command {
+    let commands = definition_without_examples();
+    help::map_leaves(commands, "tenure", &examples::append_to_help)
+}
+
+/// Like [`definition`], for documents that format the examples themselves.
+fn definition_without_examples() -> clap::Command {
     Cli::command()
 }

@@ -4,11 +4,13 @@ mod agent;
 mod agent_inject;
 mod audit;
 mod auth;
+mod completion;
 mod delete;
 mod kv;
 mod lease;
 mod list;
 mod login;
+mod man;
 mod mounts;
 mod operator;
 mod patch;
@@ -119,6 +121,11 @@ pub(crate) enum Command {
     Version(version::VersionArgs),
     /// List the versions that the cluster has run
     VersionHistory(version_history::VersionHistoryArgs),
+    /// Print a shell completion script
+    Completion(completion::CompletionArgs),
+    /// Write a man page for every command
+    #[command(hide = true)]
+    Man(man::ManArgs),
 }
 
 /// Connection and output flags, shared by most commands that call a server.
@@ -224,6 +231,8 @@ fn carry_out(command: Command, context: &mut Context<'_>) -> Result<u8, Failure>
         Command::Agent(args) => agent::run(*args),
         Command::AgentInject(args) => agent_inject::run(*args),
         Command::Version(args) => version::run(&args, context),
+        Command::Completion(args) => completion::run(&args, context),
+        Command::Man(args) => man::run(&args),
         Command::VersionHistory(args) => interruptible(version_history::run(args, context)),
         Command::Status(args) => interruptible(status::run(args, context)),
         Command::Token(command) => interruptible(token::run(command, context)),

@@ -1,0 +1,102 @@
+//! The examples in each command's help, man page and reference entry.
+//!
+//! They are defined in `examples.txt` rather than on the clap types, because commands such as
+//! `secrets enable` and `auth enable` share a type. Blank lines separate the examples. Each is a
+//! `#` comment and a shell command, and belongs to the last `tenure` command in it.
+
+use clap::Command;
+
+const EXAMPLES: &str = include_str!("examples.txt");
+
+/// Returns the examples of the command with this full name, such as `tenure kv get`.
+pub(crate) fn for_command(name: &str) -> Vec<&'static str> {
+    let invokes = |example: &&str| {
+        let rest = last_invocation(example).strip_prefix(name);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+    };
+    all().filter(invokes).collect()
+}
+
+/// Appends the examples of the command `name` to its help.
+pub(crate) fn append_to_help(command: Command, name: &str) -> Command {
+    let examples = for_command(name).join("\n\n");
+    let mut help = match command.get_after_help() {
+        Some(notes) => format!("{notes}\n\nExamples:"),
+        None => "Examples:".to_owned(),
+    };
+    for line in examples.lines() {
+        help.push_str(if line.is_empty() { "\n" } else { "\n  " });
+        help.push_str(line);
+    }
+    command.after_help(help)
+}
+
+fn all() -> impl Iterator<Item = &'static str> {
+    EXAMPLES.trim_end().split("\n\n")
+}
+
+/// Returns the last command of the example's pipeline.
+fn last_invocation(example: &str) -> &str {
+    let line = example.lines().last().unwrap_or_default();
+    line.rsplit(" | ").next().unwrap_or_default()
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::ffi::OsString;
+
+    use super::*;
+    use crate::help::all_commands;
+
+    /// Returns the arguments of each `tenure` command in an example, without redirections.
+    pub(crate) fn invocations(example: &str) -> Vec<Vec<OsString>> {
+        let lines = example.lines().filter(|line| !line.starts_with('#'));
+        let commands = lines.flat_map(|line| line.split(" | "));
+        let commands = commands.filter(|command| command.starts_with("tenure "));
+        let arguments = |command: &str| {
+            assert!(
+                !command.contains(['\'', '"']),
+                "unsupported quote: {command}"
+            );
+            let words = command
+                .split(' ')
+                .take_while(|word| !matches!(*word, "<" | ">"));
+            crate::args::double_dashes(words.map(OsString::from))
+        };
+        commands.map(arguments).collect()
+    }
+
+    #[test]
+    fn every_command_has_an_example_in_its_help() {
+        let root = crate::definition();
+        let mut count = 0;
+        for (name, command) in all_commands(&root) {
+            if command.has_subcommands() {
+                continue;
+            }
+            let examples = for_command(&name);
+            assert!(!examples.is_empty(), "add `{name}` to examples.txt");
+            let help = command.clone().render_long_help().to_string();
+            for line in examples.iter().flat_map(|example| example.lines()) {
+                assert!(help.contains(line), "missing or wrapped: {line}\n{help}");
+            }
+            count += examples.len();
+        }
+        // The hidden `man` command has one too.
+        assert_eq!(count + 1, all().count(), "an example matches no command");
+    }
+
+    #[test]
+    fn every_example_parses() {
+        for example in all() {
+            assert!(example.starts_with("# "), "no description: {example}");
+            let invocations = invocations(example);
+            assert!(!invocations.is_empty(), "no command: {example}");
+            for arguments in invocations {
+                if let Err(error) = crate::definition().try_get_matches_from(arguments) {
+                    panic!("{example}\n{error}");
+                }
+            }
+        }
+    }
+}
